@@ -56,12 +56,43 @@ describe('Gate', () => {
     expect(gate.check('2001:db8::1', as(), 2_000)).toBe('admitted');
   });
 
-  it('limits the checks that wait for the thread', async () => {
+  it('keeps admitting a user whose address guesses the passwords of others', async () => {
     const gate = new Gate({ basicAuth });
-    const verdicts = Array.from({ length: 33 }, (_, at) =>
-      Promise.resolve(gate.check(`192.0.2.${at}`, as(`a:${at}`), 0)),
-    );
-    expect((await Promise.all(verdicts)).slice(-2)).toEqual(['password', 'throttled']);
+    expect(await gate.check('192.0.2.2', as(), 0)).toBe('admitted');
+    for (let count = 0; count < 10; count++) await gate.check('192.0.2.2', as(`root:${count}`), 0);
+    expect(gate.check('192.0.2.2', as('root:10'), 0)).toBe('throttled');
+    expect(gate.check('192.0.2.2', as(), 0)).toBe('admitted');
+
+    // Guesses that are refused without hashing still count against their user.
+    for (let count = 0; count < 10; count++)
+      expect(gate.check('192.0.2.2', as(`ann:${count}`), 0)).toBe('throttled');
+    expect(gate.check('192.0.2.2', as(), 0)).toBe('throttled');
+  });
+
+  it('does not count valid passwords, so that a whole office can sign in', async () => {
+    const users = Array.from({ length: 20 }, (_, at) => `user${at}`);
+    const gate = new Gate({ basicAuth: users.map((user) => basicAuth[0].replace('ann', user)) });
+    for (const user of users)
+      expect(await gate.check('192.0.2.3', as(`${user}:open:sesame`), 0)).toBe('admitted');
+  });
+
+  it.each([
+    ['IPv4 addresses', (at) => `198.51.100.${at % 20}`],
+    ['the networks of an IPv6 site', (at) => `2001:db8:1:${at}::1`],
+  ])('checks a first login ahead of guesses from %s, at any app', async (_, addressOf) => {
+    const [attacked, other] = [new Gate({ basicAuth }), new Gate({ basicAuth })];
+    const order = [];
+    const check = async (gate, address, login) => order.push(await gate.check(address, login, 0));
+    await Promise.all([
+      ...Array.from({ length: 60 }, (_, at) => check(attacked, addressOf(at), as(`ann:${at}`))),
+      check(attacked, '192.0.2.4', as()),
+      check(other, '192.0.2.5', as()),
+    ]);
+
+    // One guess was already on the thread, and 32 checks may wait.
+    const hashed = order.filter((verdict) => verdict !== 'throttled');
+    expect(hashed.slice(0, 3)).toEqual(['password', 'admitted', 'admitted']);
+    expect(hashed).toHaveLength(33);
   });
 });
 
