@@ -56,6 +56,13 @@ export function gateIn({ basicAuth, allowFrom }: WrittenGate = {}): GateSettings
   return { ...(basicAuth && { basicAuth }), ...(allowFrom && { allowFrom }) };
 }
 
+/** Returns a field in which `next` may admit a client that `current` refuses. */
+export const widenedField = (current?: WrittenGate, next?: WrittenGate) =>
+  (['basicAuth', 'allowFrom'] as const).find((field) => {
+    const [allowed, wanted] = [current?.[field], next?.[field]];
+    return allowed && !(wanted && wanted.every((entry) => allowed.includes(entry)));
+  });
+
 /**
  * The endpoint of a gated instance has its scheme in capitals. It is the same URL (RFC 3986 §3.1),
  * but releases without gates route only to lower-case schemes.

@@ -4,6 +4,7 @@ import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { isName } from '../../machines/kernel/ids.ts';
+import { widenedField } from '../../machines/workload/gate.schema.ts';
 import type { Origin, Plan } from '../../machines/workload/plan.ts';
 import { dataNameOf, shortNameOf } from '../../machines/workload/related-apps.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
@@ -323,6 +324,14 @@ async function rollBack(rollout: Rollout, { app, generation }: Plan): Promise<vo
   // The mesh has already rolled back to the previous version.
   if (newest.outcome === 'reverted' && then.intent === 'run') return;
   const { digest, min, max, strategy, hosts = [] } = then;
+  const edgeOf = (version: string) => before.manifests.get(version)?.edge;
+  const widened = widenedField(edgeOf(now.digest), edgeOf(digest));
+  if (widened)
+    throw deployError(
+      'MESH_ERR_CLI_PROJECT_FAILED',
+      `Its previous version admits clients that edge.${widened} now refuses.`,
+    );
+
   const request = { app, digest, min, max, strategy, hosts, variables: env, anyName: true, origin };
   const processes = countsIn(before, then);
   const hasProcesses = Object.keys(processes).length > 0;

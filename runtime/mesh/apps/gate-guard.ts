@@ -1,6 +1,11 @@
 /** Keeps a deployment or a rollback from opening an app that has a gate. */
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
-import { gateIn, mayRouteTo, type WrittenGate } from '../../../machines/workload/gate.schema.ts';
+import {
+  gateIn,
+  mayRouteTo,
+  widenedField,
+  type WrittenGate,
+} from '../../../machines/workload/gate.schema.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { PlanRequest } from '../../../machines/workload/plan.ts';
 import type { MeshParts } from '../compose.ts';
@@ -28,18 +33,16 @@ export async function refuseOpening(mesh: MeshParts, request: Request, next: Spo
 }
 
 function refuseWider({ app, rollbackTo }: Request, current?: WrittenGate, next?: WrittenGate) {
-  for (const field of ['basicAuth', 'allowFrom'] as const) {
-    const allowed = current?.[field];
-    const wanted = next?.[field];
-    if (!allowed) continue;
+  const widened = widenedField(current, next);
+  if (rollbackTo !== undefined && widened)
+    throw fabricError(
+      'MESH_ERR_FABRIC_NO_ROLLBACK',
+      `Cannot roll back ${app}: generation ${rollbackTo} admits clients that edge.${widened} now refuses.`,
+      { hint: `Deploy the earlier code with the current value of edge.${widened}.` },
+    );
 
-    if (rollbackTo !== undefined && !(wanted && wanted.every((entry) => allowed.includes(entry))))
-      throw fabricError(
-        'MESH_ERR_FABRIC_NO_ROLLBACK',
-        `Cannot roll back ${app}: generation ${rollbackTo} admits clients that edge.${field} now refuses.`,
-        { hint: `Deploy the earlier code with the current value of edge.${field}.` },
-      );
-    if (wanted === undefined)
+  for (const field of ['basicAuth', 'allowFrom'] as const)
+    if (current?.[field] && next?.[field] === undefined)
       throw fabricError(
         'MESH_ERR_FABRIC_INVALID',
         `Cannot deploy ${app}: this version lacks edge.${field}, so it would open the app.`,
@@ -47,7 +50,6 @@ function refuseWider({ app, rollbackTo }: Request, current?: WrittenGate, next?:
           hint: `Keep edge.${field} in mesh.json, or in apps.toml with \`mesh apply\`. To remove the restriction, set it to false.`,
         },
       );
-  }
 }
 
 /**

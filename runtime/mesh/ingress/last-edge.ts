@@ -2,6 +2,7 @@
 import { targetsOf } from '../../../actors/workload/edge.actor.ts';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
+import { mayRouteTo } from '../../../machines/workload/gate.schema.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { Endpoint } from '../../../machines/workload/plan.ts';
 import type { Edge } from '../../edge/edge.ts';
@@ -95,11 +96,15 @@ export class LastEdge {
       records.some((one) => one.instance === instance)
         ? undefined
         : (agents.find((one) => one.node === agent)?.machine ?? agent);
-    for (const [app, own] of Map.groupBy(endpoints, ({ app }) => app))
-      if (routes.routeOf(app) !== undefined)
-        routes.publish(
-          app,
-          own.flatMap((one) => targetsOf(one, serverOf(one))),
-        );
+    for (const [app, own] of Map.groupBy(endpoints, ({ app }) => app)) {
+      const route = routes.routeOf(app);
+      if (route === undefined) continue;
+      // This edge keeps its settings, so it does not know a gate that the next runtime added.
+      const usable = own.filter((one) => mayRouteTo(one, route.settings.gate));
+      routes.publish(
+        app,
+        usable.flatMap((one) => targetsOf(one, serverOf(one))),
+      );
+    }
   }
 }
