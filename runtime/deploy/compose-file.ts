@@ -19,7 +19,12 @@ const PROXY_IMAGE =
   /^(?:traefik|nginx-proxy|caddy-docker-proxy|acme-companion|letsencrypt-nginx-proxy-companion)$/;
 /** Settings of such a proxy that can restrict access to every site. */
 const PROXY_GUARD =
-  /\.http\.middlewares|_HTTP_MIDDLEWARES|htpasswd|vhost\.d|traefik\.(?:ya?ml|toml)/i;
+  /[._]http[._](?:middlewares|tls[._]options)|htpasswd|vhost\.d|traefik\.(?:ya?ml|toml)/i;
+/** With this setting, Traefik ignores the labels of a service unless they enable it. */
+const OPT_IN = /exposedbydefault[= ](?:false|f|0)\b/i;
+/** A web port that is published on one address, such as that of a VPN. */
+const ON_ONE_ADDRESS =
+  /^(?!0\.0\.0\.0:|\[::\]:|:::)(?:\d+\.[\d.]+|\[.+\]|[\da-f]*:[\da-f:]+):(?:\d*:)?(?:80|443)(?:\/tcp)?$/;
 
 /** LDAP, SQL Server and Kafka. */
 const OTHER_PROTOCOLS = [389, 1433, 9092];
@@ -63,13 +68,21 @@ function convert(text: string, file: string, env: Env, name?: string, saved?: Pr
     notes.push('A Compose address works in an app only if it is in its links, even its own name.');
   if (services.length === 0 && notes.length > 0)
     throw composeError(file, `no service can be converted. ${notes.join(' ').slice(0, -1)}`);
-  const guards = proxies.flatMap(({ name, words, env, mounts }) => {
-    const paths = [...Object.keys(mounts.files), ...mounts.volumes.map(({ target }) => target)];
-    const found = PROXY_GUARD.exec([...words, ...env.keys(), ...paths].join(' '));
-    return found ? [`the configuration of ${name} (${found[0]})`] : [];
-  });
+  const guards = (service: Service) => proxies.flatMap((proxy) => guardsOf(proxy, service));
   const projectFromFolder = compose.isNamedByFolder ? compose.name : undefined;
   return { project, projectFromFolder, services, ...connect(services, saved), notes, guards };
+}
+
+/** The settings of a proxy that may keep clients away from a service. */
+function guardsOf({ name, words, env, mounts, published }: Service, { keys }: Service): string[] {
+  const paths = [...Object.keys(mounts.files), ...mounts.volumes.map(({ target }) => target)];
+  const settings = [...words, ...env.keys(), ...paths].join(' ');
+  const values = [...words, ...[...env].flat()].join(' ');
+  const found =
+    PROXY_GUARD.exec(settings)?.[0] ??
+    published.find((port) => ON_ONE_ADDRESS.test(port)) ??
+    (labelsOf(keys).has('traefik.enable') ? undefined : OPT_IN.exec(values)?.[0]);
+  return found === undefined ? [] : [`the configuration of ${name} (${found})`];
 }
 
 /** Converts a compose file to app tables. `isScoped` adds the project. Throws MESH_ERR_CLI_PROJECT_INVALID. */
@@ -85,7 +98,7 @@ export function draftProject(text: string, file: string, env = process.env, isSc
   const claimed = new Set<string>();
   return services.map((service, index): WrittenApp => {
     const { app, image, port, keys, secrets, fields } = service;
-    const hosts = hostsOf(service, guards, claimed);
+    const hosts = hostsOf(service, guards(service), claimed);
     const kind = once.has(service)
       ? runOnceFields(service)
       : {

@@ -21,6 +21,8 @@ export interface Service {
   port: number | undefined;
   /** All TCP ports that the file declares. */
   readonly ports: readonly number[];
+  /** The entries of `ports`, in their short form. */
+  readonly published: readonly string[];
   /** Whether the file declares a port for UDP, and not for TCP. */
   readonly isUdp: (port: number | undefined) => boolean;
   readonly routes: Routes;
@@ -86,7 +88,7 @@ export function serviceOf(
   const plain = new Map([...all].map(([key, { value }]) => [key, value ?? null]));
   const { invalid, ...routes } = routesOf(keys, plain, allLabels);
   if (invalid.length > 0) notes.push(`These hosts cannot be routed: ${invalid.join(', ')}.`);
-  const { ports, isUdp } = portsOf(keys, notes);
+  const { ports, published, isUdp } = portsOf(keys, notes);
   if (!['', '/'].includes(plain.get('VIRTUAL_DEST') ?? ''))
     notes.push('VIRTUAL_DEST is not converted: the mesh can only keep or strip a path.');
   const test = JSON.stringify(keys.peek('healthcheck.test', z.unknown()) ?? '');
@@ -166,7 +168,7 @@ export function serviceOf(
     isOptions ? [] : isPlain ? whole : ['sh', '-c', `exec ${lineOf(whole)}`];
   const words = image === undefined ? folderCommand() : withSecrets(whole);
   const found = { port, ports, isUdp, routes, mounts, env, secrets, words, fields, notes };
-  return { name, app, keys, image, ...found };
+  return { name, app, keys, image, published, ...found };
 }
 
 function variablesOf(keys: Keys, { hidden }: Compose) {
@@ -180,11 +182,16 @@ function variablesOf(keys: Keys, { hidden }: Compose) {
 }
 
 /** Returns the ports inside the container. */
-function portsOf(keys: Keys, notes: string[]): Pick<Service, 'ports' | 'isUdp'> {
+function portsOf(keys: Keys, notes: string[]): Pick<Service, 'ports' | 'published' | 'isUdp'> {
   const long = z
-    .object({ target: text, published: text.optional(), protocol: text.default('tcp') })
-    .transform(({ published, target, protocol }) =>
-      [published, `${target}/${protocol}`].filter(Boolean).join(':'),
+    .object({
+      target: text,
+      published: text.optional(),
+      host_ip: text.optional(),
+      protocol: text.default('tcp'),
+    })
+    .transform(({ host_ip: address, published, target, protocol }) =>
+      [address, published, `${target}/${protocol}`].filter(Boolean).join(':'),
     );
   const published = keys.take('ports', z.array(z.union([text, long]))) ?? [];
   if (published.length > 0)
@@ -214,7 +221,7 @@ function portsOf(keys: Keys, notes: string[]): Pick<Service, 'ports' | 'isUdp'> 
   const isUdp = (port = 0): boolean =>
     !ports.includes(port) &&
     udp.some(([, from, to = from]) => port >= Number(from) && port <= Number(to));
-  return { ports, isUdp };
+  return { ports, published, isUdp };
 }
 
 function healthOf(keys: Keys, withSecrets: (words: string[]) => string[]): object {

@@ -448,6 +448,23 @@ services:
     expect(apps).toEqual({ a: expect.objectContaining({ hosts, port: 3_000 }) });
   });
 
+  const OPT_IN = ['--providers.docker.exposedByDefault=false'];
+  it.each([
+    [{ ports: ['80:80', '0.0.0.0:443:443', '[::]:443:443', '127.0.0.1:8080:8080'] }, {}, ['a.com']],
+    [{ ports: ['100.64.0.1:443:443'] }, {}, []],
+    [{ ports: [{ host_ip: '::1', published: '443', target: '443' }] }, {}, []],
+    [{ command: ['--entrypoints.web.http.tls.options=mutual@file'] }, {}, []],
+    [{ command: OPT_IN }, {}, []],
+    [{ environment: { TRAEFIK_PROVIDERS_DOCKER_EXPOSEDBYDEFAULT: 'false' } }, {}, []],
+    [{ command: OPT_IN }, { 'traefik.enable': 'true' }, ['a.com']],
+  ])('publishes no host that Traefik with %j kept private', (proxy, labels, hosts) => {
+    const services = {
+      proxy: { image: 'traefik:v3', ...proxy },
+      a: { image: 'a', labels: { ...HOST, ...labels } },
+    };
+    expect(converted(JSON.stringify({ services })).apps.a.hosts).toEqual(hosts);
+  });
+
   it('lets services that write to one volume share their data, but not their sources', () => {
     const { apps } = converted(`services:
       web: { volumes: ["media:/media", "/etc/localtime:/etc/localtime", "/cache"] }
