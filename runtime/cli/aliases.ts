@@ -50,6 +50,7 @@ const RUN = 'mesh run APP SOURCE';
 const HOST = 'mesh run APP SOURCE --host shop.example.com';
 const SERVICE = 'sudo mesh service install';
 const SECRET = 'mesh secret set APP NAME';
+const GATE = 'edge.basicAuth and edge.allowFrom in mesh.json or apps.toml';
 
 /** Suggestions for commands that have no exact equivalent. */
 const SUGGESTIONS: Readonly<Record<string, string>> = {
@@ -82,6 +83,7 @@ const SUGGESTIONS: Readonly<Record<string, string>> = {
   proxy: HOST,
   certs: HOST,
   letsencrypt: HOST,
+  'http-auth': GATE,
   secrets: SECRET,
   vars: 'mesh env ls APP',
   storage: 'mesh data export APP',
@@ -126,8 +128,11 @@ const OPTION_SUGGESTIONS: Readonly<Record<string, Readonly<Record<string, string
   logs: { '--tail': '--lines 100' },
   run: {
     '-p': '--host shop.example.com; the app gets its port in the PORT variable',
-    '--port': 'the PORT variable, which the mesh sets for the app',
+    '--port':
+      'the PORT variable, which the mesh sets for the app, or for an image: --image-port 80',
     '--name': RUN,
+    '--env-file': 'mesh secret set APP --env-file .env',
+    '--basic-auth': GATE,
     '-v': '--volume /data, with only the path in the container',
     '--mount': '--volume /data, with only the path in the container',
     '-m': 'nutrients.memory_mb in mesh.json or apps.toml',

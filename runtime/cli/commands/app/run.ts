@@ -122,6 +122,9 @@ async function digestOf(invocation: Invocation, spore: string): Promise<string> 
   throw cliError(
     'MESH_ERR_CLI_USAGE',
     `"${spore}" is neither an existing file nor a package digest.`,
+    /^\w[\w.:/-]*[:@][\w.:-]+$/.test(spore)
+      ? { hint: `For an image, write docker://${spore}` }
+      : {},
   );
 }
 
