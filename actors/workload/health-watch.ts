@@ -169,6 +169,13 @@ async function probeStarting(
     if (owner === 'foreign') return { fact: { type: 'port.hijacked' }, isLast: true };
     if (owner === 'none') return failed(`Nothing is listening on port ${one}.`);
   }
+  if (settings.isGated) {
+    const routed = settings.socket === undefined ? [port] : [];
+    const extra = ports.ports.extraPortsOf?.(watch.owner.instance) ?? [];
+    if ([...routed, ...extra].some((one) => ports.ownPorts?.isOpenToOthers(one)))
+      return { fact: { type: 'port.exposed' }, isLast: true };
+  }
+
   const isReady = await checkReadiness(ports, watch, probed.request(timeoutMs), signal);
   return isReady.ok
     ? checkHealthCommand(ports, { ...watch, port }, signal)

@@ -37,6 +37,11 @@ export const WORKLOAD_ERRORS = {
     explain:
       'The health check succeeded, but the port belongs to a process outside the instance. The response says nothing about the instance, so the launch failed.',
   },
+  MESH_ERR_INSTANCE_PORT_EXPOSED: {
+    hint: 'Make the app listen on 127.0.0.1 instead of 0.0.0.0 or ::, on each of its ports.',
+    explain:
+      "The proxy checks edge.basicAuth and edge.allowFrom. Other computers could connect to the app's own port without passing these checks, so the instance was stopped.",
+  },
   MESH_ERR_INSTANCE_UNHEALTHY: {
     hint: "Check the app's log. Its health check failed health.failuresMax times in a row.",
     explain:

@@ -118,7 +118,8 @@ export type InstanceFact =
   | { type: 'health.passed' }
   | { type: 'health.failed'; message: string }
   | { type: 'port.found'; port: number }
-  | { type: 'port.hijacked' };
+  | { type: 'port.hijacked' }
+  | { type: 'port.exposed' };
 export type InstanceEvent = InstanceCommand | InstanceFact;
 
 /** Events that an instance sends to its agent/app machine. */

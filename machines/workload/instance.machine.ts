@@ -77,6 +77,8 @@ const FAILURES = {
   MESH_ERR_INSTANCE_SPAWN_TIMEOUT: 'The process could not be started in time.',
   MESH_ERR_INSTANCE_NOT_HEALTHY: 'The instance passed no health check in time.',
   MESH_ERR_INSTANCE_PORT_HIJACKED: "Another process is listening on this instance's port.",
+  MESH_ERR_INSTANCE_PORT_EXPOSED:
+    'The app listens on a public address, where clients could bypass its password or allowed addresses.',
   MESH_ERR_INSTANCE_UNHEALTHY: 'The instance stopped passing its health checks.',
 };
 
@@ -419,6 +421,10 @@ export const instanceMachine = setup({
             'port.hijacked': {
               target: 'terminating',
               actions: fail('MESH_ERR_INSTANCE_PORT_HIJACKED'),
+            },
+            'port.exposed': {
+              target: 'terminating',
+              actions: fail('MESH_ERR_INSTANCE_PORT_EXPOSED'),
             },
             drain: [
               // An adopted process has been receiving requests all along.

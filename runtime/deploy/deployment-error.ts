@@ -1,6 +1,6 @@
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { plainText } from '../../machines/kernel/terminal-text.ts';
-import { RELEASE_REFUSED } from '../../machines/workload/errors.ts';
+import { RELEASE_REFUSED, WORKLOAD_ERRORS } from '../../machines/workload/errors.ts';
 import { IMAGE_ERRORS } from '../../machines/workload/image-errors.ts';
 import type { Deployment, Outcome, Plan, Reason } from '../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../mesh/control/mesh-control.ts';
@@ -251,6 +251,8 @@ function generalHint(reason: Reason | null): { readonly hint?: string } {
   const imageError = Object.entries(IMAGE_ERRORS).find(([code]) => code === reason?.code);
   if (imageError !== undefined) return { hint: imageError[1].hint };
   if (reason?.code === 'MESH_ERR_INSTANCE_PORT_HIJACKED') return { hint: PORT_TAKEN };
+  if (reason?.code === 'MESH_ERR_INSTANCE_PORT_EXPOSED')
+    return { hint: WORKLOAD_ERRORS[reason.code].hint };
   if (reason?.code === 'MESH_ERR_INSTANCE_NOT_HEALTHY') {
     const { lastProbe } = reason;
     if (lastProbe === 'connection refused') return { hint: NOT_LISTENING };

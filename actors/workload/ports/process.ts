@@ -120,6 +120,8 @@ export interface OwnPorts {
   keep(instance: string, port: number | null): void;
   /** Whether anything listens on this port in the host network. */
   isTaken(port: number): boolean;
+  /** Whether this port has a listener that other computers can reach. */
+  isOpenToOthers(port: number): boolean;
   /** Why network namespaces are unavailable; null if they are available. */
   whyNoNetwork(): Promise<string | null>;
   /** The addresses at which the process group accepts connections on its own loopback. */
@@ -149,6 +151,8 @@ export interface PortPicker {
    * Default: none.
    */
   extraPorts?(record: InstanceRecord): Promise<Record<string, number>>;
+  /** The ports that `extraPorts` assigned to an instance. */
+  extraPortsOf?(instance: string): readonly number[];
 }
 
 export type ProbeResult =

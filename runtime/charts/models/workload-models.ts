@@ -115,6 +115,7 @@ export const instanceModel = (adopt: boolean): ModelOptions<typeof instanceMachi
     { type: 'health.failed', message: 'It answered 503.' },
     { type: 'port.found', port: 9 },
     { type: 'port.hijacked' },
+    { type: 'port.exposed' },
     { type: 'drain' },
     { type: 'abort' },
     { type: 'mesh.stop' },

@@ -307,6 +307,14 @@ export class Services implements PortPicker, Routes {
     return given;
   }
 
+  extraPortsOf(instance: string): readonly number[] {
+    return this.#extraNamesOf(instance).flatMap((name) => this.#ports.get(name) ?? []);
+  }
+
+  #extraNamesOf(instance: string): string[] {
+    return this.#ports.names().filter((name) => name.startsWith(`${instance}+`));
+  }
+
   /**
    * Resolves a name requested by another server. Undefined unless it is an additional port of a
    * local instance.
@@ -363,7 +371,7 @@ export class Services implements PortPicker, Routes {
    */
   async drain(instance: string, deadlineMs: number): Promise<void> {
     const { routes, clock } = this.#options;
-    const extra = this.#ports.names().filter((name) => name.startsWith(`${instance}+`));
+    const extra = this.#extraNamesOf(instance);
     await Promise.all([
       this.#relays.drain(deadlineMs, instance),
       ...extra.map((name) => routes.drain(name, { deadlineMs, clock })),

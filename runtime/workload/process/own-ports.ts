@@ -15,7 +15,13 @@ import type { Forward, Forwards } from './port-relays.ts';
 import { orNull, readBootId, type ProcStat } from './proc.ts';
 import { membersOf, signalMember } from './process-group.ts';
 import { markText } from './process-mark.ts';
-import { addressesOf, isOnIpv6Loopback, listeningPorts, loopbackPorts } from './tcp-listeners.ts';
+import {
+  addressesOf,
+  isOnIpv6Loopback,
+  isOpenToOthers,
+  listeningPorts,
+  loopbackPorts,
+} from './tcp-listeners.ts';
 
 /** The limit per instance, because each forwarder uses up to 20 MB of memory. */
 const FORWARDERS_MAX = 12;
@@ -143,6 +149,7 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
       else if (existsSync(folderOf(instance))) writeFileSync(fileOf(instance), String(port));
     },
     isTaken: (port) => listeningPorts().has(port),
+    isOpenToOthers,
     async whyNoNetwork() {
       // Do not cache a failure, because the missing tool may be installed at any time.
       const why = works ? null : await whyNoOwnNetwork();

@@ -124,6 +124,10 @@ const COMMON: Invariants = {
     (s) => s.on === 'port.hijacked' && s.was('probing'),
     (s) => s.is('terminating') && s.after.failure.code === 'MESH_ERR_INSTANCE_PORT_HIJACKED',
   ),
+  'never serves on a port that bypasses its gate': when(
+    (s) => s.on === 'port.exposed' && s.was('probing'),
+    (s) => s.is('terminating') && s.after.failure.code === 'MESH_ERR_INSTANCE_PORT_EXPOSED',
+  ),
 };
 
 machineSuite(instanceMachine, {
