@@ -90,6 +90,7 @@ describe('commands known from other tools', () => {
     [['ssh', '-t', 'shop'], 'mesh exec APP -- bash'],
     [['up', '-d'], 'mesh service install'],
     [['domains:add', 'shop'], '--host shop.example.com'],
+    [['http-auth:enable', 'shop'], 'edge.basicAuth'],
     [['apps:list'], 'mesh status'],
     [['help', 'secrets'], 'mesh secret set'],
     [['start'], 'mesh up'],
