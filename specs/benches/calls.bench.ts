@@ -9,7 +9,7 @@ import { initdb } from '../support/postgres.ts';
 import { scratch } from '../support/scratch.ts';
 import type { Request } from './calls/driver.ts';
 import { RESTATE_SERVER } from './calls/restate.ts';
-import type { System } from './calls/service.ts';
+import type { Kind, System } from './calls/service.ts';
 import { missing, type Bench, type BenchRow, type Missing } from './harness.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
@@ -65,15 +65,18 @@ export const bench: Bench = async () => {
       unlessInstalled('@restatedev/restate-sdk') ??
       unlessInstalled(`Restate's server for ${process.arch}`, RESTATE_SERVER),
   };
-  function compared(figure: Request['figure']): Pick<BenchRow, 'ours' | 'peers'> {
+  function compared(
+    figure: Request['figure'],
+    kind: Kind = 'counter',
+  ): Pick<BenchRow, 'ours' | 'peers'> {
     const measure = (system: System) => async () => {
-      const request = { system, figure } satisfies Request;
+      const request = { system, kind, figure } satisfies Request;
       const [answer] = await Promise.all([driver.getOneMessage(), driver.sendMessage(request)]);
       return Number(answer);
     };
-    const peers = (['Restate', 'DBOS', 'a plain upsert'] as const).map(
-      (system) => [system, gaps[system] ?? measure(system)] as const,
-    );
+    const peers = (['Restate', 'DBOS', 'a plain upsert'] as const)
+      .filter((system) => system !== 'DBOS' || kind === 'counter')
+      .map((system) => [system, gaps[system] ?? measure(system)] as const);
     return { ours: measure('ours'), peers: Object.fromEntries(peers) };
   }
   const rate = { unit: 'calls/s', better: 'more' } as const;
@@ -81,6 +84,11 @@ export const bench: Bench = async () => {
     rows: [
       { metric: 'calls of 64 callers to 1,024 keys', ...rate, ...compared('manyCallers') },
       { metric: 'calls of one caller to one key', ...rate, ...compared('oneCaller') },
+      {
+        metric: 'calls that change one message in 1 MB',
+        ...rate,
+        ...compared('oneCaller', 'chat'),
+      },
       {
         metric: 'kill -9 and restart, until the first answer',
         unit: 's',

@@ -14,10 +14,11 @@ import { startPostgres } from '../../support/postgres.ts';
 import { eventually } from '../../support/until.ts';
 import { secondsOf } from '../harness.ts';
 import { startRestate } from './restate.ts';
-import type { System } from './service.ts';
+import type { Kind, System } from './service.ts';
 
 export interface Request {
   readonly system: System;
+  readonly kind: Kind;
   readonly figure: keyof Awaited<ReturnType<typeof start>>;
 }
 
@@ -31,9 +32,9 @@ if (process.pid !== 1 || Object.keys(networkInterfaces()).join() !== 'lo')
 const postgres = await startPostgres({ settings: { fsync: 'on', synchronous_commit: 'on' } });
 const agent = new Agent({ keepAlive: true, timeout: CALL_TIMEOUT_MS });
 
-async function post(port: number, key: number, amount: number): Promise<number> {
+async function post(port: number, kind: Kind, key: number, amount: number): Promise<number> {
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    const path = `/counter/${key}/add`;
+    const path = `/${kind}/${key}/add`;
     const headers = { 'content-type': 'application/json' };
     const call = request(
       { host: '127.0.0.1', port, method: 'POST', path, agent, headers },
@@ -55,10 +56,10 @@ async function newDatabase(name: string): Promise<string> {
   return new URL(name, postgres.url).href;
 }
 
-async function start(system: System) {
+async function start(system: System, kind: Kind) {
   const servicePort = await freePort();
   const url = await newDatabase(`service${servicePort}`);
-  const args = [join(import.meta.dirname, 'service.ts'), system, String(servicePort), url];
+  const args = [join(import.meta.dirname, 'service.ts'), system, String(servicePort), url, kind];
   const env = {
     ...process.env,
     NODE_ENV: 'production',
@@ -77,12 +78,12 @@ async function start(system: System) {
     totals.set(key, total);
   }
   const add = async (key: number, amount: number) =>
-    check(key, amount, await post(port, key, amount));
+    check(key, amount, await post(port, kind, key, amount));
 
   /** Adds nothing, so that a repeated attempt cannot change the total. */
   async function firstAnswer(): Promise<void> {
     let answer = Number.NaN;
-    await eventually(async () => void (answer = await post(port, 0, 0)));
+    await eventually(async () => void (answer = await post(port, kind, 0, 0)));
     check(0, 0, answer);
   }
 
@@ -115,12 +116,12 @@ async function start(system: System) {
   };
 }
 
-const started: Partial<Record<System, Awaited<ReturnType<typeof start>>>> = {};
+const started: Partial<Record<`${System} ${Kind}`, Awaited<ReturnType<typeof start>>>> = {};
 await sendMessage('ready');
 for await (const message of getEachMessage()) {
-  const { system, figure } = message as Request;
-  started[system] ??= await start(system);
-  await sendMessage(await started[system][figure]());
+  const { system, kind, figure } = message as Request;
+  const figures = (started[`${system} ${kind}`] ??= await start(system, kind));
+  await sendMessage(await figures[figure]());
 }
 // The kernel ends all other processes of the namespace.
 process.exit();

@@ -1,5 +1,5 @@
 /** Restate's server, which holds the state that the other systems keep in PostgreSQL. */
-import { spawn } from 'node:child_process';
+import { spawn, type ChildProcess } from 'node:child_process';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { eventually } from '../../support/until.ts';
@@ -29,10 +29,12 @@ const SETTINGS = {
   AWS_REGION: 'none',
 };
 
-/** Starts the server and registers the service on `servicePort`. Returns the port for callers. */
+let server: ChildProcess | undefined;
+
+/** Starts the server once, and registers the service on `servicePort`. Returns the port for callers. */
 export async function startRestate(servicePort: number): Promise<number> {
   const options = '--no-logo --bind-ip 127.0.0.1 --advertised-host 127.0.0.1 --listen-mode tcp';
-  spawn(RESTATE_SERVER, options.split(' '), {
+  server ??= spawn(RESTATE_SERVER, options.split(' '), {
     cwd: tmpdir(),
     stdio: 'inherit',
     env: { ...process.env, ...SETTINGS },

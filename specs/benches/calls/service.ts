@@ -1,6 +1,7 @@
 /**
- * `service.ts SYSTEM PORT URL` is the application that is measured and killed. It keeps a total for
+ * `service.ts SYSTEM PORT URL KIND` is the application that is measured and killed. It keeps a total for
  * each key. `POST /counter/KEY/add` adds the number in the body, commits, and answers with the new total.
+ * `POST /chat/KEY/add` keeps the total in the last message of a transcript of 1 MB.
  */
 import { createServer } from 'node:http';
 import { text } from 'node:stream/consumers';
@@ -9,10 +10,20 @@ import type * as Mesh from '../../../runtime/index.ts';
 
 type Add = (key: string, amount: number) => Promise<number>;
 type Counter = { context: { total: number }; event: { type: string }; system: unknown };
+type Message = { id: number; text: string; total: number };
+type Chat = { context: { messages: Message[] }; event: { type: string }; system: unknown };
 type Total = { type: 'total'; total: number };
 
-const [system, port, url] = process.argv.slice(2) as [System, string, string];
+export type Kind = 'counter' | 'chat';
+
+const [system, port, url, kind] = process.argv.slice(2) as [System, string, string, Kind];
 const PACKAGE = new URL('../../../dist/runtime/index.js', import.meta.url).href;
+
+const transcript = (): Message[] =>
+  Array.from({ length: 4000 }, (_, id) => ({ id, text: crypto.randomUUID().repeat(6), total: 0 }));
+const totalOf = (messages: Message[]): number => messages.at(-1)?.total ?? 0;
+const added = (messages: Message[], amount: number): Message[] =>
+  messages.with(-1, { id: messages.length, text: '', total: totalOf(messages) + amount });
 
 function serve(add: Add): void {
   createServer({ keepAliveTimeout: 0 }, (request, response) => {
@@ -35,8 +46,23 @@ async function upsert(): Promise<Add> {
   return async (...values) => (await pool.query({ name: 'add', text: sql, values })).rows[0].total;
 }
 
+/** The transcript stays in memory, so each call only writes it. */
+async function upsertOfChat(): Promise<Add> {
+  const { Pool } = await import('pg');
+  const pool = new Pool({ connectionString: url });
+  await pool.query('CREATE TABLE IF NOT EXISTS chats (key text PRIMARY KEY, messages text)');
+  const chats = new Map<string, Message[]>();
+  const sql = 'INSERT INTO chats VALUES ($1, $2) ON CONFLICT (key) DO UPDATE SET messages = $2';
+  return async (key, amount) => {
+    const messages = added(chats.get(key) ?? transcript(), amount);
+    await pool.query({ name: 'chat', text: sql, values: [key, JSON.stringify(messages)] });
+    chats.set(key, messages);
+    return totalOf(messages);
+  };
+}
+
 const SYSTEMS = {
-  /** Keyed actors, with a plain URL and no options. */
+  /** Keyed actors, with a plain URL. Only the chats have an option. */
   async ours() {
     const { assign, createMachine } = await import('xstate');
     const { reply, startTree }: typeof Mesh = await import(PACKAGE);
@@ -58,13 +84,29 @@ const SYSTEMS = {
       keyed: {},
       children: [{ id: 'one', logic, resume: 'snapshot' }],
     } as const;
+    const chat = createMachine({
+      context: () => ({ messages: transcript() }),
+      on: {
+        add: {
+          actions: [
+            assign({ messages: ({ context, event }) => added(context.messages, event['amount']) }),
+            reply(({ context }: Chat) => ({ type: 'total', total: totalOf(context.messages) })),
+          ],
+        },
+      },
+    });
+    const chats = {
+      ...counters,
+      id: 'chat',
+      children: [{ id: 'one', logic: chat, resume: { from: 'snapshot', parts: true } }],
+    } as const;
     const tree = await startTree(
-      { id: 'bench', type: 'supervisor', children: [counters] },
+      { id: 'bench', type: 'supervisor', children: [kind === 'chat' ? chats : counters] },
       { journal: url },
     );
     serve(async (key, amount) => {
       const event = { type: 'add', amount };
-      const answer = await tree.ask(`bench/counter/${key}`, event, { timeoutMs: 60_000 });
+      const answer = await tree.ask(`bench/${kind}/${key}`, event, { timeoutMs: 60_000 });
       return (answer as Total).total;
     });
   },
@@ -78,7 +120,13 @@ const SYSTEMS = {
       context.set('total', total);
       return total;
     }
-    const services = [restate.object({ name: 'counter', handlers: { add } })];
+    async function addToChat(context: ObjectContext, amount: number) {
+      const messages = added((await context.get<Message[]>('messages')) ?? transcript(), amount);
+      context.set('messages', messages);
+      return totalOf(messages);
+    }
+    const handlers = { add: kind === 'chat' ? addToChat : add };
+    const services = [restate.object({ name: kind, handlers })];
     const handler = restate.createEndpointHandler({ services });
     http2.createServer(handler).listen(Number(port), '127.0.0.1');
   },
@@ -97,7 +145,7 @@ const SYSTEMS = {
     serve(add);
   },
 
-  'a plain upsert': async () => serve(await upsert()),
+  'a plain upsert': async () => serve(await (kind === 'chat' ? upsertOfChat() : upsert())),
 };
 
 export type System = keyof typeof SYSTEMS;
