@@ -35,16 +35,22 @@ export function binaryArray(
   return buffer.subarray(0, at);
 }
 
+type Types<Row> = { readonly [Column in keyof Row]?: 'text' | NumberType };
+
+/** Like `tableOf` without `n`. Plain parameters spare the server from splitting and copying a long text. */
+export function rowOf<Row>(values: unknown[], row: Row, types: Types<Row>): string {
+  const columns = Object.entries<string | undefined>(types).map(
+    ([name, type]) => `$${values.push(row[name as keyof Row])}::${type} AS ${name}`,
+  );
+  return `(SELECT ${columns.join(', ')}) AS r`;
+}
+
 /**
  * Returns SQL for the rows as a table `r`, numbered by `n`, and adds one parameter per column. A text
  * column is sent as one string with a control character as separator, which is much cheaper than
  * escaping each value for an array.
  */
-export function tableOf<Row>(
-  values: unknown[],
-  rows: readonly Row[],
-  types: { readonly [Column in keyof Row]?: 'text' | NumberType },
-): string {
+export function tableOf<Row>(values: unknown[], rows: readonly Row[], types: Types<Row>): string {
   const columns = (Object.entries(types) as [keyof Row, 'text' | NumberType][]).map(
     ([name, type]) => {
       if (type !== 'text')
