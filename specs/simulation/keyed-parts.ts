@@ -91,12 +91,14 @@ export async function runPartsSeed(seed, plant) {
   }
 
   world.faults = 0;
+  // Later acknowledgements may follow the last read.
+  const expected = [...acknowledged];
   for (const path of HEALTHY) {
     const answer = await done(web.tree.ask(path, { type: 'check' }, PATIENT));
     const snapshot = await done(web.tree.read(path));
     if (!answer.isConsistent || !snapshot.context) violations.add(`${path} is not readable`);
     else verify(path, snapshot);
-    for (const [to, edit] of acknowledged)
+    for (const [to, edit] of expected)
       if (to === path && snapshot.context?.edits.filter((one) => one === edit).length !== 1)
         violations.add(`edit ${edit} of ${path} is lost or doubled`);
   }

@@ -17,7 +17,7 @@ it.each([105, 110])('calls keep their keys and limits with seed %i', async (seed
   expect(events).toBeGreaterThan(30);
 });
 
-it.each([106, 109])('contexts in parts stay whole with seed %i', async (seed) => {
+it.each([106, 930_007])('contexts in parts stay whole with seed %i', async (seed) => {
   const { events, violations } = await runPartsSeed(seed);
   expect(violations).toEqual([]);
   expect(events).toBeGreaterThan(10);

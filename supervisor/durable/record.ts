@@ -6,7 +6,7 @@
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { journalError } from './errors.ts';
 import type { Journal } from './journal.ts';
-import { fromPlainJson } from './plain-json.ts';
+import { fromPlainJson, storedJsonOf } from './plain-json.ts';
 
 /** The format that this program writes. */
 export const RECORD_FORMAT = 1;
@@ -170,5 +170,5 @@ export function forgetFailures(journal: Journal, path: string): void {
   if (!isSound || !text?.includes('"failures"')) return;
   const { failures, ...record } = fieldsIn(text);
   if (failures === undefined) return;
-  journal.commit([{ path, record: JSON.stringify(record), ids: [] }]);
+  journal.commit([{ path, record: storedJsonOf(record), ids: [] }]);
 }

@@ -7,6 +7,7 @@ import { databaseOf } from '../../../runtime/system/journal/journal.sqlite.ts';
 import { storedRecords } from '../../../runtime/system/keyed-store/stored-records.ts';
 import { isConsistentSnapshot, notebook } from '../../support/keyed/notebook.ts';
 import { journalInMemory, problemsOf, shopOf } from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 import { scratch } from '../../support/scratch.ts';
 
 const PARTS = { from: 'snapshot', parts: true };
@@ -193,6 +194,43 @@ describe.each(KINDS)('resume.parts of a $kind actor', ({ kind, path, table }) =>
     const warnings = kind === 'keyed' ? problemsOf(tree.reports) : logged;
     expect(warnings).toHaveLength(count);
     expect(JSON.stringify([logged, tree.reports]).includes('parts: true')).toBe(!parts);
+  });
+});
+
+describe('resume.parts beside other features', () => {
+  it('splits the input of a managed call, and keeps `fields` and the log up to date', async () => {
+    using journal = journalInMemory();
+    const keyed = {
+      fields: { words: ({ context }) => context.draft.length / 5 },
+      log: { keepMs: 60_000 },
+    };
+    const child = { resume: PARTS, calls: { answer: {} } };
+    await using tree = await startTestTree(shopOf({ logic: chatOf(), keyed, child }), { journal });
+    for (const type of ['say', 'token', 'token']) await tree.sendDurably('shop/order/1', { type });
+    await tree.settle();
+
+    expect(rowsOf(journal, 'SELECT record FROM mesh_actor')[0].record.length).toBeLessThan(2000);
+    expect(await tree.cluster.list('shop/order', { where: { words: 2 } })).toHaveLength(1);
+    expect(await tree.cluster.events('shop/order/1')).toHaveLength(4);
+    const { snapshot } = await tree.cluster.get('shop/order/1');
+    expect(snapshot.children.answer.snapshot.input).toHaveLength(500);
+  });
+
+  it('writes whole records while a process of 0.4.0 runs actors', async () => {
+    await using world = clusterWorld();
+    world.sql(`INSERT INTO mesh_node (name, versions) VALUES ('old', '{"other":""}')`);
+    const { tree, reports } = await world.start('new', () =>
+      shopOf({ logic: chatOf(), child: { resume: PARTS } }),
+    );
+    const formats = [];
+    for (let round = 0; round < 2; round++) {
+      tree.send('shop/order/1', { type: 'token' });
+      await world.run(1000);
+      formats.push(JSON.parse(world.rows('SELECT record FROM mesh_actor')[0].record).format);
+      world.sql(`DELETE FROM mesh_node WHERE name = 'old'`);
+      await world.run(1000);
+    }
+    expect([formats, problemsOf(reports)]).toEqual([[1, 2], []]);
   });
 });
 
