@@ -26,6 +26,7 @@ import {
   explainTaken,
   prepareRetry,
   withOthersTaken,
+  watchForwarders,
 } from './own-port.ts';
 import { instancePath, pairPath } from './paths.ts';
 import { isUnavailable } from './ports/fabric.ts';
@@ -186,7 +187,7 @@ const isCrash = ({ exitCode, signal, isOverMemory }: ProcessExit): boolean =>
     ? exitCode !== null && ![129, 130, 137, 143].includes(exitCode)
     : !/^SIG(?:KILL|TERM|INT|HUP)$/.test(signal));
 
-/** Reports the process's exit, follows its trial, and enforces its log size and memory limits. */
+/** Reports the process's exit, follows its trial and its forwarders, and enforces its limits. */
 const createProcessWatch = (ports: WorkloadPorts) =>
   fromCallback<InstanceFact, ProcessWatch>(
     ({ input: { process, app, instance, memoryMb }, sendBack }) => {
@@ -207,6 +208,9 @@ const createProcessWatch = (ports: WorkloadPorts) =>
         { app, instance },
         () => endProcesses(ports, [process]),
         controller.signal,
+      );
+      watchForwarders(ports, instance, process, controller.signal).catch((error: unknown) =>
+        ports.warn(`watching the network of ${instance}`, error),
       );
       return () => {
         controller.abort();

@@ -3,7 +3,8 @@
  * the host network, which is fastest, and is reached at whichever port it opens. If that port is
  * taken, it gets its own network namespace.
  */
-import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
+import { pause } from '../../machines/kernel/clock.ts';
+import type { InstanceRecord, ProcessIdentity } from '../../machines/workload/instance-record.ts';
 import type {
   HealthWatch,
   InstanceContext,
@@ -27,6 +28,8 @@ const EPHEMERAL_FROM = 32_768;
 /** How many of a process's ports are probed. */
 const CANDIDATES_MAX = 3;
 const LOG_LINES = 50;
+/** Forwarders rarely exit, and each check reads /proc. */
+const FORWARDER_POLL_MS = 2_000;
 
 /** Matches common "cannot bind" log messages. */
 const CANNOT_LISTEN =
@@ -146,6 +149,32 @@ export async function explainTaken(
 export async function holdsPort({ ownPorts }: WorkloadPorts, instance: string): Promise<boolean> {
   if (ownPorts === undefined || ownPorts.of(instance) === null) return false;
   return (await ownPorts.whyNoNetwork()) !== null;
+}
+
+/**
+ * Kills an instance when one of its forwarders has exited, so that it is replaced. A health check
+ * would not notice that it has lost its links or its outbound access.
+ */
+export async function watchForwarders(
+  ports: WorkloadPorts,
+  instance: string,
+  process: ProcessIdentity,
+  signal: AbortSignal,
+): Promise<void> {
+  const { ownPorts, processes, clock } = ports;
+  const forwarders = (await ownPorts?.forwardersOf(process)) ?? [];
+  if (forwarders.length === 0) return;
+
+  for (; !signal.aborted; await pause(clock, FORWARDER_POLL_MS, signal))
+    for (const forwarder of forwarders) {
+      // /proc is unreadable without free file descriptors. The next round tries again.
+      if (await processes.isAlive(forwarder).catch(() => true)) continue;
+      // An instance that exceeds its memory limit is killed together with its forwarders.
+      if (!(await processes.isAlive(process))) return;
+      ports.warn(`restarting ${instance}`, `Its network process ${forwarder.pid} has exited.`);
+      // After a stop signal it could exit with code 0, and would count as finished.
+      return void (await processes.signal(process, 'SIGKILL'));
+    }
 }
 
 /**

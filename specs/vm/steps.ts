@@ -130,6 +130,7 @@ export const STEPS: Readonly<Record<string, (guest: Guest) => Promise<void>>> = 
     const { run } = await hello(guest);
     await guest.sh('systemctl restart mesh');
     assert.equal((await hello(guest)).run, run, 'The new runtime did not adopt the app.');
+    assert.match(await guest.get('tiny', '/cgi-bin/peer'), PROXY_ADDRESS);
   },
 
   reboot: (guest) => assertSurvives(guest, () => guest.reboot()),

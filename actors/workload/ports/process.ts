@@ -137,6 +137,8 @@ export interface OwnPorts {
    * uses the host network. Rejects with MESH_ERR_PROCESS_SPAWN_FAILED.
    */
   follow(instance: string, identity: ProcessIdentity): Promise<boolean>;
+  /** The processes that connect the process's namespace to the host, if it has its own. */
+  forwardersOf(identity: ProcessIdentity): Promise<readonly ProcessIdentity[]>;
 }
 
 /** Finds ports for instances. */

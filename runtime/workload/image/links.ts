@@ -1,6 +1,6 @@
 /**
- * Gives each host name in an image's links its own address. pasta can listen only on 127.0.0.1, so
- * NAT rules in the instance's network namespace lead from that address to a port of pasta.
+ * Gives each host name in an image's links its own address. The relay listens on 127.0.0.1, so
+ * NAT rules in the instance's network namespace lead from that address to a port of the relay.
  */
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
 import type { InstanceImage } from '../../../machines/workload/confinement.ts';
@@ -12,11 +12,11 @@ import { systemProgram } from './support.ts';
 
 /** Next to the source address of incoming connections; see routes.ts. */
 const NETWORK = '172.16.254';
-/** pasta's ports for links start above the kernel's range for outgoing connections. */
+/** The relay's ports for links start above the kernel's range for outgoing connections. */
 const FIRST_PORT = 61_400;
 const TRIAL_TIMEOUT_MS = 10_000;
 
-/** pasta accepts connections only from the loopback address. */
+/** Makes the addresses of links local. Connections to them come from the loopback address. */
 export const LINK_ROUTE = `route add local ${NETWORK}.0/24 dev lo src 127.0.0.1`;
 
 export const natProgram = (): string => systemProgram('iptables-restore') ?? 'iptables-restore';
@@ -75,7 +75,7 @@ export async function resolveLinks(
 }
 
 /**
- * `outward` lists the server's ports that the instance can reach, in pasta's notation: its links
+ * `outward` lists the server's ports that the instance can reach, as INNER:OUTER: its links
  * and the addresses of apps. `nat` is input for iptables-restore, if any is needed.
  */
 export function outwardOf({ env, network }: ProcessSpec, { links, hosts = {} }: InstanceImage) {

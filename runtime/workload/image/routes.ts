@@ -12,11 +12,15 @@ export const SOURCE_ADDRESSES = { '127.0.0.1': '172.16.255.1', '::1': 'fd00:ac10
 const TABLE = 100;
 
 /**
- * pasta relays a connection with a socket of its own inside the namespace, so it would come from
+ * A relay forwards a connection with a socket of its own inside the namespace, so it would come from
  * the loopback address, which many programs trust. These rules choose another source address for
- * pasta's user and the forwarded ports. The destination remains the loopback address.
+ * the relay's user and the forwarded ports. The destination remains the loopback address.
  */
-export function inwardRoutes(host: Address['host'], ports: readonly number[]): string[] {
+export function inwardRoutes(
+  host: Address['host'],
+  ports: readonly number[],
+  user: number,
+): string[] {
   const from = SOURCE_ADDRESSES[host];
   return [
     // For IPv4 a route is enough, so the image does not count the address among its own.
@@ -24,7 +28,7 @@ export function inwardRoutes(host: Address['host'], ports: readonly number[]): s
     `route add local ${host} dev lo src ${from} table ${TABLE}`,
     ...[...new Set(ports)].map(
       (port) =>
-        `rule add priority 0 to ${host} uidrange 0-0 ipproto 6 dport ${port} table ${TABLE}`,
+        `rule add priority 0 to ${host} uidrange ${user}-${user} ipproto 6 dport ${port} table ${TABLE}`,
     ),
     // Rules of one priority apply in the order of their creation, so move the kernel's rule for
     // local addresses to the end. The temporary rule keeps existing connections working.

@@ -1,16 +1,13 @@
 /**
  * Gives an instance whose port is taken its own network namespace, connected to the host by pasta
- * (from the passt package). The first pasta process provides outbound access and forwards the ports
- * known at startup. A running pasta cannot add ports, so later ports need another pasta process.
- * With an old passt, relays forward the ports instead. Each of these processes carries the
- * instance's mark, so it outlives the runtime and is killed with the instance.
+ * (from the passt package), which provides outbound access. Relays forward the loopback ports, and
+ * ports that are added later get further relays. Each of these processes carries the instance's
+ * mark, so it outlives the runtime and is killed with the instance.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { closeSync, openSync, readFileSync, readlinkSync, statSync, writeFileSync } from 'node:fs';
-import { networkInterfaces } from 'node:os';
-import type { Stream } from 'node:stream';
+import { closeSync, openSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
@@ -20,7 +17,13 @@ import { inwardRoutes, outwardRoutes } from '../image/routes.ts';
 import { systemProgram } from '../image/support.ts';
 import { SUB_IDS } from '../image/users.ts';
 import { inheritedFds } from './inherited-fds.ts';
-import { relayCommand, startRelays, type Forward, type Forwards } from './port-relays.ts';
+import {
+  relayCommand,
+  relayUser,
+  startRelays,
+  type Forward,
+  type Forwards,
+} from './port-relays.ts';
 import { listPids, orNull, parentOf } from './proc.ts';
 import { canMark } from './process-mark.ts';
 import { programOnPath } from './program.ts';
@@ -35,7 +38,6 @@ const ADDRESSES = ['-a', '169.254.2.1', '-n', '24', '-g', '169.254.2.2'];
 const NAME_SERVER = '169.254.2.3';
 const MAC = ['-M', '9a:55:9a:55:9a:55'];
 const INTERFACE = 'mesh';
-const TO_LOOPBACK = '--host-lo-to-ns-lo';
 /** The servers that systemd-resolved asks on behalf of its stub at 127.0.0.53. */
 const UPSTREAM_SERVERS = '/run/systemd/resolve/resolv.conf';
 
@@ -61,12 +63,11 @@ export function forwardsOf(pid: number): readonly Forward[] | null {
   }));
 }
 
-/** The ports that an old pasta still forwards itself, because an earlier release started it. */
+/** The ports that pasta still forwards itself, because an earlier release started it. */
 export const unreliablePorts = (): number[] =>
   listPids().flatMap((pid) => {
     const line = orNull(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
-    const isOldPasta = line.includes('\0--no-map-gw\0') && !line.includes(TO_LOOPBACK);
-    return isOldPasta ? (forwardsOf(pid) ?? []).map(({ port }) => port) : [];
+    return line.includes('\0--no-map-gw\0') ? (forwardsOf(pid) ?? []).map(({ port }) => port) : [];
   });
 
 /** The options of pasta that `forwardsOf` reads. A relay has them too, so every release finds it. */
@@ -90,12 +91,12 @@ let masked: readonly number[] | undefined;
 function startTool(
   [file = '', ...args]: readonly string[],
   input: number | 'pipe' | 'ignore' | 'ipc',
-  output: number | 'pipe' | Stream = 'pipe',
+  output: number | 'pipe' = 'pipe',
   timeout = TOOL_TIMEOUT_MS,
 ): ChildProcess {
   using opened = new DisposableStack();
   const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
-  const stdio: (typeof input | Stream)[] = [input, output, 'pipe'];
+  const stdio: (typeof input)[] = [input, output, 'pipe'];
   for (const fd of (masked ??= inheritedFds())) {
     while (stdio.length < fd) stdio.push('ignore');
     stdio[fd] = nothing;
@@ -122,25 +123,6 @@ async function failureOf(tool: ChildProcess, harmless?: RegExp): Promise<string 
   return faults.slice(-2).join('; ') || `it exited with code ${code}`;
 }
 
-let known: { readonly version: string; readonly options: readonly string[] } | undefined;
-
-/**
- * Since passt 2024_10_30, a forwarded connection goes to the namespace's outer address unless an
- * option is given that earlier versions refuse. passt may be upgraded while the mesh runs.
- */
-async function loopbackOptions(): Promise<readonly string[]> {
-  const path = programOnPath('pasta') ?? '';
-  const version = `${path} ${orNull(() => statSync(path).ctimeMs)}`;
-  if (known?.version === version) return known.options;
-  const tool = startTool(['pasta', TO_LOOPBACK, '--version'], 'ignore');
-  const options = (await failureOf(tool)) === null ? [TO_LOOPBACK] : [];
-  if (tool.signalCode === null) known = { version, options };
-  return options;
-}
-
-/** The release of passt that added the option also repaired its forwarding. */
-const needsRelays = async (): Promise<boolean> => (await loopbackOptions()).length === 0;
-
 const enterOf = (pid: number): [string, ...string[]] => [
   programOnPath('nsenter') ?? 'nsenter',
   `--target=${pid}`,
@@ -158,21 +140,15 @@ async function addRoutes(pid: number, lines: readonly string[], family: string) 
 }
 
 /**
- * Starts pasta for the network namespace of `pid`, trying each set of arguments in `variants` until one
- * works, and returns the name of its network device. pasta is ready once it forks.
+ * Starts pasta for the network namespace of `pid`, and returns the name of its network device. pasta
+ * is ready once it forks.
  */
-async function connect(
-  pid: number,
-  mark: string,
-  { inward, outward }: Forwards,
-  variants: readonly (readonly string[])[],
-): Promise<string> {
+async function connect(pid: number, mark: string, options: readonly string[]): Promise<string> {
   const device = `${INTERFACE}${randomBytes(4).toString('hex')}`;
   const line = [
     ['prlimit', `--locks=${mark}`, '--', 'pasta', '--quiet', '--no-map-gw'],
-    forwardOptions(device, inward),
-    await loopbackOptions(),
-    ['-T', outward.join(',') || 'none', '-u', 'none', '-U', 'none'],
+    forwardOptions(device, []),
+    ['-T', 'none', '-u', 'none', '-U', 'none', '--config-net', ...ADDRESSES, ...options],
     // pasta drops the capability to inspect root's processes before it opens the namespace, so pass
     // the namespace as stdin. Its AppArmor profile in Debian 12 forbids inspecting any process, and
     // newer versions close all other descriptors, so the user namespace is its stdout.
@@ -184,7 +160,8 @@ async function connect(
   const [namespace, user] = [open('net'), isRoot() ? ('pipe' as const) : open('user')];
   // Any of the attempts may be the one that shows the real cause.
   const faults = new Set<string>();
-  for (const variant of variants) {
+  // pasta expects an interface with a default route, which a server may not have.
+  for (const variant of [[], ['-i', 'lo', ...MAC]]) {
     const reason = await failureOf(startTool([...line, ...variant], namespace, user));
     if (reason === null) return device;
     faults.add(reason);
@@ -196,19 +173,15 @@ async function connect(
 async function connectByRelays(pid: number, mark: string, forwards: Forwards): Promise<void> {
   const command = ['prlimit', `--locks=${mark}`, '--', 'setsid', '--fork', ...relayCommand()];
   const line = (inward: readonly Forward[]) => [...command, ...forwardOptions(INTERFACE, inward)];
+  // Without inward ports, the inner relay only creates listeners and exits, so it is no forwarder.
+  const inner = forwards.inward.length > 0 ? line(forwards.inward) : command;
   await startRelays(forwards, {
-    inside: () => startTool([...enterOf(pid), '--', ...line(forwards.inward)], 'ipc'),
-    outside: (stdout) => startTool(line([]), 'ipc', stdout),
+    inside: () => startTool([...enterOf(pid), '--', ...inner], 'ipc'),
+    outside: () => startTool(line([]), 'ipc'),
   }).catch((error: unknown) => {
     throw failure(`the port relay did not start: ${errorMessage(error)}`);
   });
 }
-
-/** pasta expects an interface with a default route, which a server may not have. */
-const withOrWithoutRoute = (variant: readonly string[]): string[][] => [
-  [...variant],
-  [...variant, '-i', 'lo', ...MAC],
-];
 
 /**
  * Adds port forwards to the network namespace of an instance's process. Throws
@@ -221,23 +194,8 @@ export async function forward(pid: number, mark: string, forwards: Forwards): Pr
     outermost = parentOf(outermost);
   // The rules come first, so that no connection arrives without them.
   for (const { host, to } of isStartedByRunc(pid) ? forwards.inward : [])
-    await addRoutes(outermost, inwardRoutes(host, [to]), host === '::1' ? '-6' : '-4');
-  if (await needsRelays()) {
-    await connectByRelays(outermost, mark, forwards);
-    return;
-  }
-
-  // Without a route, pasta disables IPv6 unless it is given an interface that has an IPv6 address.
-  const variants = Object.entries(networkInterfaces())
-    .filter(([, all = []]) => all.some(({ family }) => family === 'IPv6'))
-    .map(([name]) => ['-i', name, '-a', 'fd00::2', '-g', 'fe80::1', ...MAC]);
-  const isIpv6 = forwards.inward.some(({ host }) => host === '::1');
-  await connect(
-    outermost,
-    mark,
-    forwards,
-    isIpv6 ? variants.slice(0, 4) : withOrWithoutRoute(ADDRESSES),
-  );
+    await addRoutes(outermost, inwardRoutes(host, [to], relayUser()), host === '::1' ? '-6' : '-4');
+  await connectByRelays(outermost, mark, forwards);
 }
 
 /**
@@ -318,20 +276,13 @@ export async function openNetwork(
   const { pid } = holder;
   if (reason !== null || pid === undefined) throw failure(reason ?? 'unshare did not start');
   const names = settings?.includes(NAME_SERVER) ? ['--dns-forward', NAME_SERVER] : [];
-  const variants = withOrWithoutRoute(['--config-net', ...ADDRESSES, ...names]);
-  const isRelayed = await needsRelays();
-  const device = await connect(
-    pid,
-    mark,
-    isRelayed ? { inward: [], outward: [] } : forwards,
-    variants,
-  );
+  const device = await connect(pid, mark, names);
   if (isForImage) {
     const ports = forwards.inward.map(({ to }) => to);
     const hasIpv6 = orNull(() => readFileSync(`/proc/${pid}/net/if_inet6`))?.includes(' lo');
     const routes = [
       ...outwardRoutes(device, hasIpv6 === true),
-      ...inwardRoutes('127.0.0.1', ports),
+      ...inwardRoutes('127.0.0.1', ports, relayUser()),
       ...(forwards.nat === undefined ? [] : [LINK_ROUTE]),
     ];
     holder.stdin?.on('error', () => undefined).write(`${routes.join('\\n')}\\n\n`);
@@ -344,7 +295,7 @@ export async function openNetwork(
     const stderr = await failureOf(iptables);
     if (stderr !== null) throw failure(`iptables reported: ${stderr}`);
   }
-  if (isRelayed) await connectByRelays(pid, mark, forwards);
+  await connectByRelays(pid, mark, forwards);
 
   const resources = cleanup.move();
   const enter = enterOf(pid);

@@ -181,6 +181,11 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
       await limitForwarders(identity);
       return added;
     },
+    async forwardersOf(identity) {
+      if (!hasOwnNetwork(identity.pid)) return [];
+      const { forwarders } = await processesOf(identity);
+      return forwarders.map(({ stat: { pid, startTicks } }) => ({ ...identity, pid, startTicks }));
+    },
     async follow(instance, identity) {
       if (!hasOwnNetwork(identity.pid)) return false;
       const outward = missing(instance, identity);

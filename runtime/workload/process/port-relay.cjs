@@ -3,28 +3,37 @@
 // other namespace, and connects in its own. It is JavaScript, because stripping types would double
 // the time and memory that it takes to start.
 'use strict';
+const { writeSync } = require('node:fs');
 const { Socket, createServer } = require('node:net');
 
 const BUFFER_BYTES = 128 * 1024;
 const BACKLOG = 4096;
 
 /**
- * Buffers are reused, because garbage would count towards the instance's memory limit. There are
- * never more than were once in use together.
+ * The relay's memory counts towards the instance's limit. All connections read into one buffer, and
+ * a connection borrows a spare one only while its receiver is behind.
  */
+const shared = Buffer.allocUnsafeSlow(BUFFER_BYTES);
 const spareBuffers = [];
+
+/** Writes as much of the shared buffer as the socket accepts now, and returns the number of bytes. */
+function tryWrite(socket, length) {
+  try {
+    return socket.connecting ? 0 : writeSync(socket._handle.fd, shared, 0, length);
+  } catch {
+    // An ordinary write follows, which waits for the socket or reports the error.
+    return 0;
+  }
+}
 
 /** One side of a connection. It reads only when its peer has written the previous piece. */
 class Side extends Socket {
   peer;
-  buffer;
   #isBroken = false;
 
   constructor(handle) {
-    const buffer = spareBuffers.pop() ?? Buffer.allocUnsafeSlow(BUFFER_BYTES);
-    const onread = { buffer, callback: (length) => this.#pass(length) };
+    const onread = { buffer: shared, callback: (length) => this.#pass(length) };
     super({ handle, onread, allowHalfOpen: true });
-    this.buffer = buffer;
 
     this.setNoDelay();
     this.on('end', () => (this.#isBroken ? this.#abort() : this.peer.end()));
@@ -32,11 +41,16 @@ class Side extends Socket {
   }
 
   #pass(length) {
-    this.peer.write(this.buffer.subarray(0, length), this.#readMore);
-    return this.peer.writableLength === 0;
-  }
+    const written = tryWrite(this.peer, length);
+    if (written === length) return true;
 
-  #readMore = () => this.resume();
+    const spare = spareBuffers.pop() ?? Buffer.allocUnsafeSlow(BUFFER_BYTES);
+    this.peer.write(spare.subarray(0, shared.copy(spare, 0, written, length)), () => {
+      spareBuffers.push(spare);
+      this.resume();
+    });
+    return false;
+  }
 
   /** A program may answer and close without reading everything, and its answer must still arrive. */
   _write(bytes, encoding, done) {
@@ -61,11 +75,7 @@ function relay(handle, address) {
   const server = new Side();
   client.peer = server;
   server.peer = client;
-
-  let open = 2;
-  const onClose = () => --open === 0 && spareBuffers.push(client.buffer, server.buffer);
-  client.on('close', onClose);
-  server.on('close', onClose).connect(address);
+  server.connect(address);
 }
 
 /** Each request gets one reply. */
@@ -83,13 +93,13 @@ const requests = {
     listener.listen(BACKLOG);
     process.send('serving');
   },
-
-  /** Exits with the process at the other end of stdout. */
-  follow() {
-    const other = new Socket({ fd: 1 }).on('close', () => process.exit(1));
-    other.resume().unref();
-    process.send('following');
-  },
 };
+
+const [user] = process.argv.slice(2).map(Number);
+if (user > 0) {
+  process.setgroups([]);
+  process.setgid(user);
+  process.setuid(user);
+}
 
 process.on('message', ({ type, address }, listener) => requests[type](address, listener));

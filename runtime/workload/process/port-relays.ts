@@ -1,13 +1,13 @@
 /**
- * Forwards loopback ports without pasta. Before passt 2024_10_30, pasta's own forwarding loses
- * track of data whenever the receiver is slower than the sender.
+ * Forwards loopback ports without pasta, whose own forwarding loses the end of a transfer to a slow
+ * reader. Debian 12's version withholds it. Debian 13's drops it if the reader has half-closed.
  */
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
-import type { Stream } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import type { Address } from '../../../actors/workload/ports/process.ts';
+import { appUser } from './app-user.ts';
 
 /** Node starts in a fraction of a second, unless the server is overloaded. */
 const REPLY_TIMEOUT_MS = 30_000;
@@ -30,16 +30,20 @@ export interface Forwards {
   readonly nat?: string;
 }
 
+/** The relays of a root mesh have a user of their own. With 0, they keep the mesh's user. */
+export const relayUser = (): number => appUser('', 'port relay') ?? 0;
+
 export const relayCommand = (): string[] => [
   process.execPath,
   ...NODE_OPTIONS,
   fileURLToPath(new URL('port-relay.cjs', import.meta.url)),
+  String(relayUser()),
 ];
 
 /** Each function starts `relayCommand` with an IPC channel, in or outside the instance's network. */
 interface RelayStarters {
   inside(): ChildProcess;
-  outside(stdout: Stream): ChildProcess;
+  outside(): ChildProcess;
 }
 
 /** Once the channel is closed, the relay runs for as long as it has a listener. */
@@ -52,7 +56,7 @@ function channelTo(relay: ChildProcess) {
     .on('close', () => ended.abort());
 
   return {
-    async ask(type: 'listen' | 'serve' | 'follow', address?: Address, listener?: Server) {
+    async ask(type: 'listen' | 'serve', address?: Address, listener?: Server) {
       const signal = AbortSignal.any([ended.signal, AbortSignal.timeout(REPLY_TIMEOUT_MS)]);
       // This process must not accept the relay's connections.
       listener?.on('connection', (early) => early.destroy());
@@ -75,9 +79,8 @@ function channelTo(relay: ChildProcess) {
 /** Starts one relay for each direction that has ports, and resolves when they accept connections. */
 export async function startRelays({ inward, outward }: Forwards, start: RelayStarters) {
   if (inward.length + outward.length === 0) return;
-  const first = start.inside();
-  using inside = channelTo(first);
-  using outside = outward.length > 0 ? channelTo(start.outside(first.stdout as Stream)) : null;
+  using inside = channelTo(start.inside());
+  using outside = outward.length > 0 ? channelTo(start.outside()) : null;
 
   for (const { host, port, to } of inward) {
     const listener = createServer().listen({ host, port, exclusive: true });
@@ -85,17 +88,11 @@ export async function startRelays({ inward, outward }: Forwards, start: RelaySta
     await inside.ask('serve', { host, port: to }, listener);
   }
 
-  let hasOutward = false;
   for (const ports of outward)
     for (const host of ['127.0.0.1', '::1'] as const) {
       const [port = 0, to = port] = String(ports).split(':').map(Number);
       // The instance may have taken the port for itself, and IPv6 may be disabled.
       const listener = await inside.ask('listen', { host, port });
-      if (listener === undefined) continue;
-      await outside?.ask('serve', { host: '127.0.0.1', port: to }, listener);
-      hasOutward = true;
+      if (listener) await outside?.ask('serve', { host: '127.0.0.1', port: to }, listener);
     }
-
-  // An instance that loses its links then fails its health check, and is replaced.
-  if (hasOutward) await inside.ask('follow');
 }

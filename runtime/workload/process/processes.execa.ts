@@ -135,7 +135,7 @@ export function createProcesses(options: ProcessesOptions): Processes {
         pool,
         onStarted: (identity, child) => exits.own(identity, child, spec.onRuntimeDeath === 'kill'),
       }),
-    isAlive: (identity) => Promise.resolve(confirm(identity) !== null),
+    isAlive: async (identity) => confirm(identity) !== null,
     watchExit: (identity, listener) =>
       stops.watch(identity, (exit) =>
         listener(isOver(identity) ? { ...exit, isOverMemory: true } : exit),

@@ -17,7 +17,8 @@ import { createWorkerPool } from '../../../runtime/system/pool/worker-pool.pisci
 import { imagesIn, unpackImage } from '../../../runtime/workload/image/rootfs.ts';
 import { architectureOf, assertImageRuns } from '../../../runtime/workload/image/support.ts';
 import { forwardsOf } from '../../../runtime/workload/process/own-network.ts';
-import { parentOf, readStat } from '../../../runtime/workload/process/proc.ts';
+import { listPids, parentOf, readStat } from '../../../runtime/workload/process/proc.ts';
+import { readMark } from '../../../runtime/workload/process/process-mark.ts';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
 import { keyValueImage } from '../../support/debian-images.ts';
 import { LOGIN, NEEDS_IMAGES, buildImage, perl, startRegistry } from '../../support/images.ts';
@@ -145,6 +146,23 @@ describe('an image', NEEDS_IMAGES, () => {
     await deploy(
       'db',
       await build({ config: { Cmd: ['rows'], ExposedPorts: { '5432/tcp': {} } } }),
+    );
+    expect(await inside('web', 'fetch("db", 5432)')).toBe('rows');
+  });
+
+  it('is replaced if the relay of its links exits, even after it was adopted', async () => {
+    await world.restart('SIGKILL');
+    const first = await world.pidOf('web');
+    const mark = readMark(first)?.token;
+    const relay = listPids().findLast(
+      (pid) => readMark(pid)?.token === mark && forwardsOf(pid)?.length === 0,
+    );
+    expect(await inside('web', 'fetch("db", 5432)')).toBe('rows');
+
+    process.kill(relay, 'SIGKILL');
+    await until(
+      async () => (await world.pidOf('web').catch(() => first)) !== first,
+      'a new instance',
     );
     expect(await inside('web', 'fetch("db", 5432)')).toBe('rows');
   });

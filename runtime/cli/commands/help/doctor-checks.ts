@@ -193,7 +193,7 @@ function checkOldForwarders(instances: Instances): readonly Finding[] {
   return [...new Set(affected.map(({ app }) => app))].map((app) =>
     warning(
       'transfers',
-      `an earlier release started ${app}, so large transfers to and from it can hang`,
+      `an earlier release started ${app}, so large transfers to and from it can be incomplete`,
       `Run: mesh restart ${app}`,
     ),
   );
@@ -232,7 +232,7 @@ async function checkTransfers(): Promise<Finding> {
   return failed(
     'ports',
     `a transfer of 20 MB through a network namespace failed: ${why}`,
-    'Images and apps with a fixed port are affected. Upgrade passt, and restart them.',
+    'Images and apps with a fixed port are affected. Run `mesh doctor` again when the server is less busy, and report the error if it remains.',
   );
 }
 

@@ -1,10 +1,15 @@
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { forward, openNetwork } from '../../../../runtime/workload/process/own-network.ts';
+import {
+  forward,
+  forwardsOf,
+  openNetwork,
+} from '../../../../runtime/workload/process/own-network.ts';
 import { readBootId } from '../../../../runtime/workload/process/proc.ts';
 import { membersOf, signalMember } from '../../../../runtime/workload/process/process-group.ts';
 import { markText } from '../../../../runtime/workload/process/process-mark.ts';
@@ -14,6 +19,7 @@ import {
 } from '../../../../runtime/workload/process/transfer-test.ts';
 import { freePort } from '../../../support/mesh/free-port.ts';
 import { needs } from '../../../support/needs.ts';
+import { pace } from '../../../support/pace.ts';
 
 const DATA = randomBytes(20e6);
 
@@ -25,6 +31,8 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
   const ports = { first: 0, later: 0, closed: 0 };
   const host = '127.0.0.1';
   let holder: ReturnType<typeof spawn>;
+
+  const members = () => membersOf({ pid: -1, startTicks: 0, bootId: readBootId(), token }, null);
 
   beforeAll(async () => {
     await once(server.listen(0, host), 'listening');
@@ -44,8 +52,7 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
     });
   });
   afterAll(async () => {
-    const noLeader = { pid: -1, startTicks: 0, bootId: readBootId(), token };
-    for (const member of await membersOf(noLeader, null)) signalMember(member, 'SIGKILL');
+    for (const member of await members()) signalMember(member, 'SIGKILL');
     holder?.kill();
     server.close();
   });
@@ -65,6 +72,34 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
     accepted.write('!');
     await expect(sendToSlowReader(accepted, client)).rejects.toThrow('different hash');
     for (const socket of [client, accepted]) socket.destroy();
+  });
+
+  it('carry everything to a slow reader that has half-closed', async () => {
+    const [client, accepted] = await open(ports.first);
+    client.end();
+    accepted.resume().on('end', () => accepted.end(DATA));
+
+    const pieces = [];
+    for await (const piece of client) if (pieces.push(piece) % 50 === 0) await pace();
+    expect(Buffer.concat(pieces).equals(DATA)).toBe(true);
+  });
+
+  it('have a relay that is not root, and that keeps no buffer for an idle connection', async () => {
+    const { pid } = (await members()).find((one) => forwardsOf(one.pid)?.[0]?.port === ports.first);
+    const status = (name: string) =>
+      Number(new RegExp(`${name}:\\s+(\\d+)`).exec(readFileSync(`/proc/${pid}/status`, 'utf8'))[1]);
+    expect(status('Uid')).toBeGreaterThan(0);
+
+    const beforeKb = status('RssAnon');
+    using sockets = new DisposableStack();
+    for (let count = 0; count < 200; count++) {
+      const [client, accepted] = await open(ports.first);
+      sockets.defer(() => void client.destroy());
+      client.write(DATA.subarray(0, 200_000));
+      accepted.on('end', () => accepted.end());
+      while (accepted.bytesRead < 200_000) await once(accepted, 'data');
+    }
+    expect(status('RssAnon') - beforeKb).toBeLessThan(10_000);
   });
 
   it('keep concurrent connections apart', async () => {
