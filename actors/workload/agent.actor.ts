@@ -332,6 +332,23 @@ function newRecord(ports: WorkloadPorts, slot: Slot, goal: Goal): InstanceRecord
   };
 }
 
+async function unpackFiles(
+  { files, processes }: WorkloadPorts,
+  { slot, goal }: { slot: Slot; goal: Goal | null },
+  signal: AbortSignal,
+): Promise<void> {
+  if (goal === null) return;
+
+  // Unpacking is as heavy as a start, so it waits in the same queue.
+  const place = `${slot.node}/${pairId(slot)}`;
+  await processes.starts?.enter(place, signal);
+  try {
+    await files.unpack?.({ ...goal, app: slot.app }, signal);
+  } finally {
+    processes.starts?.leave(place);
+  }
+}
+
 async function recordInstance(
   ports: WorkloadPorts,
   slot: Slot,
@@ -390,6 +407,7 @@ export function createAgentAppLogic(
   const actors: PairBindings = {
     crash,
     recoverSlot: fromPromise(({ input, signal }) => managerOf(input).recover(signal)),
+    unpackFiles: fromPromise(({ input, signal }) => unpackFiles(ports, input, signal)),
     recordInstance: fromPromise(({ input }) => recordInstance(ports, input.slot, input.goal)),
     switchTraffic: fromPromise(({ input, signal }) => switchTraffic(ports, input, signal)),
   };

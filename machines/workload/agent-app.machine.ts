@@ -172,6 +172,13 @@ function isLaunchDue(context: AgentAppContext): boolean {
   return context.active === null || !isSameRevision(context.active, goal);
 }
 
+/** A singleton's earlier instances, including aborted candidates, must be gone before a new one starts. */
+const mustStopFirst = (context: AgentAppContext): boolean =>
+  isLaunchDue(context) &&
+  (context.desired?.strategy === 'stop_first'
+    ? context.active !== null || context.retiring.length > 0
+    : context.active !== null && context.holdsPort);
+
 /** Whether the candidate's revision is no longer desired. */
 function isObsolete(context: AgentAppContext): boolean {
   if (context.candidate === null) return false;
@@ -368,6 +375,8 @@ export const LEAVE_TIMEOUT_MS = 7_500_000;
  * A fallback: an adopted process normally passes its health check or hits its own start timeout.
  */
 const ADOPT_TIMEOUT_MS = 300_000;
+/** Longer than an instance may take to unpack its package. */
+const UNPACK_TIMEOUT_MS = 300_000;
 /**
  * The fabric normally answers in milliseconds. After this long it is stuck, and the supervisor
  * retries.
@@ -445,6 +454,7 @@ export const agentAppMachine = setup({
   actors: {
     crash,
     recoverSlot: unbound<readonly InstanceRecord[], { slot: Slot }>('recoverSlot'),
+    unpackFiles: unbound<void, { slot: Slot; goal: Goal | null }>('unpackFiles'),
     recordInstance: unbound<InstanceRecord, { slot: Slot; goal: Goal | null }>('recordInstance'),
     switchTraffic: unbound<
       Switch,
@@ -529,12 +539,11 @@ export const agentAppMachine = setup({
     hasCandidate: ({ context }) => context.candidate !== null,
     isServing: ({ context }) => context.active !== null,
     mayServe: ({ context }) => goalOf(context)?.mayServe ?? false,
-    // A singleton's earlier instances, including aborted candidates, must be gone before a new one starts.
-    mustStopFirst: ({ context }) =>
-      isLaunchDue(context) &&
-      (context.desired?.strategy === 'stop_first'
-        ? context.active !== null || context.retiring.length > 0
-        : context.active !== null && context.holdsPort),
+    mustStopFirst: ({ context }) => mustStopFirst(context),
+    mustUnpackFirst: ({ context }) =>
+      mustStopFirst(context) &&
+      context.active !== null &&
+      context.active.digest !== goalOf(context)?.digest,
     isCrashLooping: ({ context }) => isCrashLooping(context),
     isOfActive: ({ context, event }) => isOf(context.active, event),
     isOnTrial: ({ context }, { trialMs }: Switch) =>
@@ -549,6 +558,7 @@ export const agentAppMachine = setup({
     STABLE_AFTER_MS: ({ context }) => stableAfterMs(context),
     CANDIDATE_TIMEOUT_MS,
     LEAVE_TIMEOUT_MS,
+    UNPACK_TIMEOUT_MS,
     FABRIC_TIMEOUT_MS,
     ADOPT_TIMEOUT_MS,
   },
@@ -761,8 +771,8 @@ export const agentAppMachine = setup({
     ready: {
       entry: phase('serving'),
       always: [
-        { guard: 'isLeaving', target: 'draining' },
-        { guard: 'mustStopFirst', target: 'draining' },
+        { guard: 'mustUnpackFirst', target: 'unpacking' },
+        { guard: or(['isLeaving', 'mustStopFirst']), target: 'draining' },
         { guard: 'isRetryDue', target: 'backingOff' },
         { guard: 'isLaunchDue', target: 'launching' },
       ],
@@ -782,12 +792,29 @@ export const agentAppMachine = setup({
         steady: {},
       },
     },
+    // The old instance serves while the new package is unpacked, which can take minutes for an image.
+    unpacking: {
+      entry: phase('launching'),
+      always: { guard: not('mustUnpackFirst'), target: 'settling' },
+      invoke: {
+        src: 'unpackFiles',
+        input: ({ context }) => ({ slot: context.slot, goal: goalOf(context) }),
+        onDone: 'draining',
+        onError: {
+          target: 'backingOff',
+          actions: { type: 'failLaunch', params: ({ event: { error } }) => ({ error }) },
+        },
+      },
+      after: { UNPACK_TIMEOUT_MS: 'draining' },
+    },
     backingOff: {
       always: [
         { guard: 'isLeaving', target: 'draining' },
         { guard: 'isRetryMoot', target: 'settling' },
       ],
-      after: { backoff: 'launching' },
+      after: {
+        backoff: [{ guard: 'mustUnpackFirst', target: 'unpacking' }, { target: 'launching' }],
+      },
       initial: 'waiting',
       states: {
         waiting: {

@@ -21,6 +21,14 @@ export interface SporeFiles {
    */
   prepare(record: InstanceRecord, signal: AbortSignal): Promise<PreparedFiles>;
   /**
+   * Does the slow part of `prepare` in advance, while the previous version is still running. Rejects
+   * like `prepare`. Idempotent.
+   */
+  unpack?(
+    version: Pick<InstanceRecord, 'app' | 'digest' | 'restart'>,
+    signal: AbortSignal,
+  ): Promise<void>;
+  /**
    * Reads the launch settings of a published spore without touching instance files. `instance`
    * determines the socket path.
    */

@@ -55,6 +55,7 @@ export class GuardedFiles implements FileGuard {
 
   readonly port: SporeFiles = {
     settings: (...request) => this.#files.settings(...request),
+    unpack: async (...request) => this.#files.unpack?.(...request),
     prepare: (record, signal) => this.#prepare(record, signal),
     discard: (instance) => this.#discard(instance),
   };

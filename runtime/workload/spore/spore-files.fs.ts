@@ -36,8 +36,9 @@ import { hiddenFromApps } from '../data/app-permissions.ts';
 import { ensureData } from '../data/mount.ts';
 import { hostsFor } from '../hosts-file.fs.ts';
 import { prepareImage } from '../image/prepare.ts';
-import { imagesIn, removeUnusedImages } from '../image/rootfs.ts';
+import { imagesIn, removeUnusedImages, unpackImage } from '../image/rootfs.ts';
 import { RUNC_CONFIG } from '../image/runc.ts';
+import { assertImageRuns } from '../image/support.ts';
 import { imageRoot } from '../image/users.ts';
 import { inspect } from '../inspection/inspect.ts';
 import { createInstanceSockets } from '../instance-sockets.fs.ts';
@@ -168,45 +169,75 @@ async function grantAccess(folder: string, user: number): Promise<void> {
   await chmod(folder, 0o750);
 }
 
-/**
- * Extracts or unpacks the spore, and returns the working directory, placeholder values and
- * manifest.
- */
-async function installFiles(
-  { paths: { instances }, repo, trust, pool, rootApps }: SporeFilesOptions,
+interface Install {
+  readonly user: number | null;
+  readonly signal: AbortSignal;
+}
+
+async function verifyOptionsOf(
+  { trust, rootApps }: SporeFilesOptions,
   { digest, app }: Version,
-  { destDir, user, signal }: { destDir: string; user: number | null; signal: AbortSignal },
-): Promise<InstalledFiles> {
-  const path = await repo.path(digest);
+  { user, signal }: Install,
+) {
   const policy = {
     readOnlyFs: (await findSandbox()).bwrap !== null,
     // If the runtime is not root, the app cannot be root either, so the request is harmless.
     root: user === null || rootApps?.includes(app) === true,
   };
-  const verifyOptions = { trust, app, expectedDigest: digest, signal, policy };
-  const verified = await repo.manifest(digest);
-  if (verified.integrity.files === undefined) {
+  return { trust, app, expectedDigest: digest, signal, policy };
+}
+
+const unpackedOf = ({ paths }: SporeFilesOptions, { digest, app }: Version): string =>
+  join(unpackedIn(paths.instances), unpackedName(digest, app));
+
+/** Unpacks the package of a folder or an image, once for all instances of its version. */
+async function unpackFolder(options: SporeFilesOptions, version: Version, install: Install) {
+  const { repo, pool } = options;
+  const destDir = unpackedOf(options, version);
+  const manifest = await unpackSpore(pool, await repo.path(version.digest), {
+    ...(await verifyOptionsOf(options, version, install)),
+    destDir,
+    verified: await repo.manifest(version.digest),
+  });
+  if (install.user !== null) {
+    await chmod(dirname(destDir), 0o711);
+    await grantAccess(destDir, install.user);
+  }
+  return manifest;
+}
+
+/**
+ * Extracts or unpacks the spore, and returns the working directory, placeholder values and
+ * manifest.
+ */
+async function installFiles(
+  options: SporeFilesOptions,
+  version: Version,
+  { destDir, user, signal }: Install & { readonly destDir: string },
+): Promise<InstalledFiles> {
+  const { paths, repo, pool } = options;
+  if ((await repo.manifest(version.digest)).integrity.files === undefined) {
+    const path = await repo.path(version.digest);
+    const verifyOptions = await verifyOptionsOf(options, version, { user, signal });
     const { binaryPath, manifest } = await extractSpore(pool, path, { ...verifyOptions, destDir });
     if (user !== null) await grantAccess(binaryPath, user);
     const names = { [BINARY_PLACEHOLDER]: binaryPath };
     return { cwd: homeOf(destDir), names, manifest, files: binaryPath, own: null };
   }
-  const unpacked = join(unpackedIn(instances), unpackedName(digest, app));
-  const files = join(unpacked, APP_FOLDER);
+  const files = join(unpackedOf(options, version), APP_FOLDER);
   await mkdir(destDir, { recursive: true, mode: 0o700 });
   // Create the link first, so that the files are not pruned as unused.
   await symlink(files, join(destDir, APP_FOLDER));
-  const manifest = await unpackSpore(pool, path, { ...verifyOptions, destDir: unpacked, verified });
-  if (user !== null) {
-    await chmod(dirname(unpacked), 0o711);
-    await grantAccess(unpacked, user);
-  }
+  const manifest = await unpackFolder(options, version, { user, signal });
   const isSite = manifest.runtime.args.includes(SITE_PLACEHOLDER);
   const own = isSite || manifest.image || manifest.security.read_only_fs ? null : filesOf(destDir);
   const copy = { task: 'copy', from: files, to: filesOf(destDir), user } as const;
   if (own !== null) await pool.run(copyTask, copy, { signal });
   const cwd = own ?? files;
-  const names = { [FOLDER_PLACEHOLDER]: cwd, [SITE_PLACEHOLDER]: join(instances, STATIC_SITE) };
+  const names = {
+    [FOLDER_PLACEHOLDER]: cwd,
+    [SITE_PLACEHOLDER]: join(paths.instances, STATIC_SITE),
+  };
   return { cwd, names, manifest, files, own };
 }
 
@@ -288,18 +319,33 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
     await sockets.remove(instance);
     return removeAppFiles(instanceFolder(paths, instance));
   };
+  const resolve = async ({ app, digest, restart }: Version & { readonly restart: number }) => {
+    const ties = (await options.tiesOf?.(app, restart)) ?? {};
+    // A Procfile process uses its app's package, and apps that share data run as one user.
+    const version = { digest, app: ties.partOf ?? app };
+    const stored = manifestFor(app, await repo.manifest(digest), ties);
+    const { dataName = version.app, image, integrity } = stored;
+    const ofApp = image ? imageRoot() : appUser(homeId, dataName);
+    return { ties, version, image, dataName, ofApp, isFolder: integrity.files !== undefined };
+  };
   return {
+    async unpack(wanted, signal) {
+      const { version, image, ofApp, isFolder } = await resolve(wanted);
+      if (isFolder) await unpackFolder(options, version, { user: ofApp, signal });
+      if (!image) return;
+
+      const { app, digest } = wanted;
+      const files = join(unpackedOf(options, version), APP_FOLDER);
+      const folder = join(imagesIn(instances), unpackedName(digest, app));
+      await assertImageRuns(image.architecture, instances);
+      await unpackImage(pool, { app, files, folder }, signal);
+    },
     async prepare({ instance, digest, app, restart }, signal) {
       // An interrupted launch may have left its folder behind. Only freshly verified files may run.
       await remove(instance);
       const nodeOptions = await ensureBoundary(instances);
       const destDir = join(instances, instance);
-      const ties = (await options.tiesOf?.(app, restart)) ?? {};
-      // A Procfile process uses its app's package, and apps that share data run as one user.
-      const version = { digest, app: ties.partOf ?? app };
-      const stored = manifestFor(app, await repo.manifest(digest), ties);
-      const { dataName = version.app, image } = stored;
-      const ofApp = image ? imageRoot() : appUser(homeId, dataName);
+      const { ties, version, image, dataName, ofApp } = await resolve({ app, digest, restart });
       const installed = await installFiles(options, version, { destDir, user: ofApp, signal });
       const { cwd, names, files, own } = installed;
       const manifest = manifestFor(app, installed.manifest, ties);

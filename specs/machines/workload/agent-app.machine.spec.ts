@@ -29,7 +29,7 @@ const ended = (s, role: string) =>
 const failed = (s) =>
   ended(s, 'active') ||
   ended(s, 'candidate') ||
-  ['error recordInstance', 'after CANDIDATE_TIMEOUT_MS'].includes(s.on);
+  ['error unpackFiles', 'error recordInstance', 'after CANDIDATE_TIMEOUT_MS'].includes(s.on);
 /** The revision to run: the assigned one, or while the slot is on hold the one that served last. */
 const wanted = ({ desired, lastServed }) => (desired?.permission === 'hold' ? lastServed : desired);
 const isWanted = (context, one) =>
@@ -42,6 +42,7 @@ const reported = (s) => s.last('report').report;
 /** What a slot reports in each state of the machine. */
 const REPORTS = {
   idle: 'pending',
+  unpacking: 'launching',
   starting: 'launching',
   probing: 'launching',
   proven: 'candidate_ready',
@@ -82,6 +83,10 @@ machineSuite(agentAppMachine, {
           (s.on === 'done switchTraffic' && s.before.candidate) ||
           (isExclusive(s.after) && !isWanted(s.after, s.before.active)),
       ),
+    'keeps serving while the next package is unpacked, and if that fails': when(
+      (s) => s.is('unpacking') || s.on === 'error unpackFiles',
+      (s) => s.after.active !== null && !stopped(s).includes(s.after.active.instance),
+    ),
     'never aborts an instance that has served': when(
       (s) => stopped(s, 'abort').length > 0,
       (s) =>

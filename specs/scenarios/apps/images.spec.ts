@@ -536,6 +536,20 @@ describe('an image', NEEDS_IMAGES, () => {
     );
   });
 
+  it('keeps serving with a volume until its next version has been unpacked', async () => {
+    await deploy('single', await build({ config: VOLUME }));
+    const first = await world.pidOf('single');
+    const layers = [{ foreign: { type: 'directory', uid: 65_536 } as const }];
+    expect(await failure(deploy('single', await build({ config: VOLUME, layers })))).toContain(
+      'MESH_ERR_IMAGE_USER',
+    );
+    expect([await world.ask('single'), await world.pidOf('single')]).toEqual(['hello', first]);
+
+    await deploy('single', await build({ config: VOLUME }), { command: 'next' });
+    expect(await world.ask('single')).toBe('next');
+    await target().remove('single', true);
+  });
+
   it("is never read by the mesh's main thread, and neither is a folder", async () => {
     await world.deploy('plain', {
       'package.json': '{ "engines": { "node": ">=18" } }',

@@ -36,6 +36,7 @@ const DELAYS = [
   'STABLE_AFTER_MS',
   'CANDIDATE_TIMEOUT_MS',
   'LEAVE_TIMEOUT_MS',
+  'UNPACK_TIMEOUT_MS',
   'FABRIC_TIMEOUT_MS',
   'ADOPT_TIMEOUT_MS',
 ] as const;
@@ -146,6 +147,7 @@ class RealPair implements AsyncDisposable {
       {
         ...shared,
         fabric: this.#held(),
+        files: { ...shared.files, unpack: (_, signal) => this.gates.wait('unpackFiles', signal) },
         random: { ...systemRandom, hex: (bytes) => this.#hex(bytes) },
       },
       recordingTransitions(instances, (name) => this.#taken.instance.add(name)),
@@ -226,6 +228,7 @@ async function cause(pair: RealPair, event: Step): Promise<void> {
 
 const EFFECTS = [
   ['recovering', 'recoverSlot'],
+  ['unpacking', 'unpackFiles'],
   ['starting', 'recordInstance'],
   ['promoting', 'switchTraffic'],
   ['registering', 'switchTraffic'],

@@ -55,7 +55,8 @@ modelWalk(agentAppMachine, {
     const settings = { ...DEFAULT_SETTINGS };
     const ports = {
       fabric: fabricOf(gates, walker, settings),
-      files: { settings: () => Promise.resolve(settings) },
+      files: { settings: () => Promise.resolve(settings), unpack: () => gates.wait('unpackFiles') },
+      processes: {},
       tree: treeOf(watchers, walker),
       random: {
         hex: () => suffixOf(goalOf(contextOf()) ?? { digest: '' as never }),
