@@ -84,12 +84,15 @@ describe('announcements of a mesh', () => {
     const { line } = await at.data('peer', 'invite', 'alice', '--at', address, '--home', 'server');
     await at.data('peer', 'join', line, '--name', 'web', '--timeout', '600', '--home', 'alice');
     expect(await at.data('peer', 'ls', '--home', 'server')).toMatchObject([{ name: 'alice' }]);
+    // A join waits for its whole timeout, and needs the receipt by then to know the cause.
+    let timeoutS = 1;
     for (const [output, why] of [
       [line, 'the invitation has already been used'],
       [line.slice(0, -9), 'not a complete invitation'],
     ])
       await until(async () => {
-        const refused = await at.mesh('peer', 'join', output, '--timeout', '2', '--home', 'eve');
+        const timeout = `--timeout=${(timeoutS *= 2)}`;
+        const refused = await at.mesh('peer', 'join', output, timeout, '--home', 'eve');
         return refused.exitCode !== 0 && refused.stderr.includes(why);
       }, why);
     expect(await at.data('peer', 'ls', '--home', 'server')).toHaveLength(1);
