@@ -81,6 +81,13 @@ export const GOSSIP_ERRORS = {
       'A message was not stored because its author is blocked or has reached the message limit. ' +
       'It is not requested again.',
   },
+  MESH_ERR_GOSSIP_KEY_REPLACED: {
+    hint: 'If the peer was restored, each contact must run `mesh peer replace NAME KEY` with the key that `mesh peer id` prints there.',
+    explain:
+      'A peer signs with a key that its contact has replaced, usually because the peer was restored ' +
+      'from a backup made before a key rotation. The contact distrusts that key and writes to the ' +
+      'lost one. If the peer was not restored, somebody else has a copy of one of its keys.',
+  },
   MESH_ERR_GOSSIP_OUTBOX_FULL: {
     retryable: true,
     hint: 'Wait until the relay can be reached again, or delete messages.',

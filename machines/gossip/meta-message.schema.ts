@@ -11,7 +11,8 @@
  *
  * Outside the handshake, a `receipt` tells an author that direct or group messages have arrived.
  * A reader that lacks direct messages sends a `gap`, and their author answers with a `gap_fill`.
- * Releases up to 0.4.0 reject these two types, and keep working without them.
+ * `key_replaced` tells a peer that it signs with a former key. Releases up to 0.4.0 reject these three
+ * types, and keep working without them.
  */
 import { z } from 'zod';
 import { messageIdSchema, peerIdSchema, signingKeySchema } from './envelope.ts';
@@ -110,6 +111,8 @@ const gapFillSchema = z.strictObject({
   ...stream,
   /** One for each of the author's former keys. */
   key_changes: z.array(z.unknown()).max(FILL_ITEMS_MAX),
+  /** The number of the last direct message before the latest key change. */
+  key_changed_after: z.uint32(),
   sender_keys: z.record(peerIdSchema, signingKeySchema),
   /** Repeated messages. A relay would drop them as duplicates if they were posted by themselves. */
   envelopes: z.array(z.unknown()).max(REQUESTED_IDS_MAX),
@@ -117,6 +120,15 @@ const gapFillSchema = z.strictObject({
   vouched: ids(REQUESTED_IDS_MAX),
   /** From the time `at`, no further message with these numbers will come. */
   voids: z.array(z.strictObject({ ...range, at: timestamp })).max(FILL_ITEMS_MAX),
+});
+
+/** Sent to a former key that has written. If that key is still in use, its owner sends the notice back. */
+const keyReplacedSchema = z.strictObject({
+  type: z.literal('key_replaced'),
+  peer_id: peerIdSchema,
+  former_id: peerIdSchema,
+  /** The direct messages that the former key signed. */
+  message_ids: ids(REQUESTED_IDS_MAX),
 });
 
 /** Any meta message, by its `type`. */
@@ -128,6 +140,7 @@ export const metaMessageSchema = z.discriminatedUnion('type', [
   receiptSchema,
   gapSchema,
   gapFillSchema,
+  keyReplacedSchema,
 ]);
 
 export type MessageRequest = z.output<typeof messageRequestSchema>;
@@ -136,6 +149,7 @@ export type MeshRequest = z.output<typeof meshRequestSchema>;
 export type MeshDelivery = z.output<typeof meshDeliverySchema>;
 export type Gap = z.output<typeof gapSchema>;
 export type GapFill = z.output<typeof gapFillSchema>;
+export type KeyReplaced = z.output<typeof keyReplacedSchema>;
 export type MetaMessage = z.output<typeof metaMessageSchema>;
 /** The two request types. */
 export type MetaRequest = MessageRequest | MeshRequest;

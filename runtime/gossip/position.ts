@@ -20,10 +20,12 @@ export interface Position {
 }
 
 /**
- * Added to `header.seq` of a numbered message if a key change comes before it. The nonce has no room
- * for this flag, and earlier releases give `seq` no meaning.
+ * Added to `header.seq` of every numbered message, to show that its author answers gap reports. The
+ * nonce has no room for flags, and earlier releases give `seq` no meaning.
  */
-export const AFTER_KEY_CHANGE = 2 ** 48;
+export const FILLS_GAPS = 2 ** 48;
+/** Added as well if a key change comes before the message. */
+export const AFTER_KEY_CHANGE = 2 * FILLS_GAPS;
 
 /** `Mseq` in ASCII. */
 const MARKER = 0x4d736571;

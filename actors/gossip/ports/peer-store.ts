@@ -178,6 +178,8 @@ export interface VerifiedItem {
   readonly envelope: Envelope;
   /** The delivering peer, or this peer's ID for its own messages. */
   readonly from: string;
+  /** For a key change: it enters the feed after this direct message of its author. */
+  readonly place?: { readonly stream: number; readonly after: number };
 }
 
 /**

@@ -1,5 +1,5 @@
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
-import type { Gap, GapFill } from '../../../machines/gossip/meta-message.schema.ts';
+import type { Gap, GapFill, KeyReplaced } from '../../../machines/gossip/meta-message.schema.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import type { Tree } from '../../../supervisor/index.ts';
 import type { GossipCounters } from '../counters.ts';
@@ -30,7 +30,7 @@ export interface GapProtocol {
   /** Queues receipts for those of `received` that are in the feed, and for all released messages. */
   confirm(ports: GossipPorts, received: readonly { readonly envelope: Envelope }[]): Promise<void>;
   /** Releases the messages whose wait is over, and reports the remaining gaps to their authors. */
-  report(ports: GossipPorts): Promise<void>;
+  report(ports: GossipPorts, options: { readonly isDrained: boolean }): Promise<void>;
   answer(ports: GossipPorts, gap: Gap): Promise<void>;
   /** Stores what a fill repeats, and passes what it declares void. Idempotent. */
   accept(
@@ -39,6 +39,10 @@ export interface GapProtocol {
     createdAtMs: number,
     signal: AbortSignal,
   ): Promise<void>;
+  /** Tells those who signed these verified envelopes with a contact's former key that it is replaced. */
+  tellFormerKeys(ports: GossipPorts, envelopes: readonly Envelope[]): Promise<void>;
+  /** Warns if the message shows that this peer or a contact still uses a replaced key. */
+  noteReplaced(ports: GossipPorts, replaced: KeyReplaced): Promise<void>;
 }
 
 /** The dependencies of a peer's actors. */

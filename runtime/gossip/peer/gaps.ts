@@ -5,12 +5,13 @@ import type { PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
 import type { GapProtocol, GossipPorts } from '../../../actors/gossip/ports/services.ts';
 import { queueMeta, sendReceipts } from '../../../actors/gossip/receipts.ts';
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
+import { gossipError } from '../../../machines/gossip/gossip-errors.ts';
 import {
   FILL_ITEMS_MAX,
   REQUESTED_IDS_MAX,
   TTL_SECONDS_MAX,
 } from '../../../machines/gossip/limits.ts';
-import type { Gap, GapFill } from '../../../machines/gossip/meta-message.schema.ts';
+import type { Gap, GapFill, KeyReplaced } from '../../../machines/gossip/meta-message.schema.ts';
 import { INBOX_BATCH_MAX } from '../../../machines/gossip/session-limits.ts';
 import { metaCodec } from '../meta-codec.ts';
 import { keyChangeTime, newKeyIn, type OwnKeys } from '../signer.ts';
@@ -37,7 +38,7 @@ const REPORTS = [
 function signMeta(
   signer: Signer,
   recipientId: string,
-  message: Gap | GapFill,
+  message: Gap | GapFill | KeyReplaced,
   createdAtMs: number,
   ttlSeconds: number,
 ) {
@@ -45,11 +46,11 @@ function signMeta(
   return signer.sign({ kind: 'meta', recipientId, body, createdAtMs, seq: 0, ttlSeconds });
 }
 
-/** Returns a function that signs fills. Each fill also carries this peer's key changes. */
-async function fillSigner({ store, own }: Parts, rotatedAtMs: number) {
-  const empty = { stream: await store.ownStream(), envelopes: [], vouched: [], voids: [] };
+/** Returns a function that signs fills. Each also carries this peer's key changes, and their place. */
+async function fillSigner({ store, own }: Parts, to: string, rotatedAtMs: number) {
+  const empty = { ...(await store.placeFor(to)), envelopes: [], vouched: [], voids: [] };
 
-  return (to: string, fill: Partial<Fill>, nowMs: number, ttlSeconds = TTL_SECONDS_MAX) => {
+  return (fill: Partial<Fill>, nowMs: number, ttlSeconds = TTL_SECONDS_MAX) => {
     const keys = own.keys.slice(0, 1 + FILL_ITEMS_MAX);
     const message: GapFill = {
       type: 'gap_fill',
@@ -71,35 +72,36 @@ async function fillSigner({ store, own }: Parts, rotatedAtMs: number) {
 export async function fillsAhead(parts: Parts, to: string, ttlSeconds: number) {
   const { store, own, clock } = parts;
   const rotatedAtMs = await store.mark('rotated');
-  const sign = await fillSigner(parts, rotatedAtMs);
+  const sign = await fillSigner(parts, to, rotatedAtMs);
 
   return (voids: VoidRange[]): Envelope[] => {
-    if (voids.length > 0) return [sign(to, { voids }, clock.now(), ttlSeconds)];
-    return own.keys.length > 1 ? [sign(to, {}, keyChangeTime(rotatedAtMs, clock.now()))] : [];
+    if (voids.length > 0) return [sign({ voids }, clock.now(), ttlSeconds)];
+    return own.keys.length > 1 ? [sign({}, keyChangeTime(rotatedAtMs, clock.now()))] : [];
   };
 }
 
-/** Gives a key change its place in each sequence: the new key lists the messages that come before it. */
-export async function vouchForInFlight(parts: Parts, rotatedAtMs: number): Promise<void> {
-  const sign = await fillSigner(parts, rotatedAtMs);
-  const byRecipient = Map.groupBy(await parts.store.inFlight(), ({ recipient }) => recipient);
-
-  for (const [to, messages] of byRecipient)
-    while (messages.length > 0) {
-      const vouched = messages.splice(0, REQUESTED_IDS_MAX).map(({ id }) => id);
-      await queueMeta(parts, sign(to, { vouched }, rotatedAtMs));
+/** Gives a key change its place in each sequence, and vouches for the unconfirmed messages before it. */
+export async function placeKeyChange(parts: Parts, rotatedAtMs: number): Promise<void> {
+  for (const [to, { vouched, voids }] of await parts.store.placeKeyChange(rotatedAtMs)) {
+    const sign = await fillSigner(parts, to, rotatedAtMs);
+    while (vouched.length > 0) {
+      const fill = { vouched: vouched.splice(0, REQUESTED_IDS_MAX), voids };
+      await queueMeta(parts, sign(fill, rotatedAtMs));
     }
+  }
 }
 
 export const gapProtocol = (parts: Parts): GapProtocol => ({
   confirm: (ports, received) => confirm(parts, ports, received),
-  report: (ports) => report(parts, ports),
+  report: (ports, { isDrained }) => report(parts, ports, isDrained),
   answer: async (ports, gap) => {
     const { store, clock } = parts;
-    const sign = await fillSigner(parts, await store.mark('rotated'));
-    await queueMeta(ports, sign(gap.peer_id, await store.fillFor(gap, clock.now()), clock.now()));
+    const sign = await fillSigner(parts, gap.peer_id, await store.mark('rotated'));
+    await queueMeta(ports, sign(await store.fillFor(gap, clock.now()), clock.now()));
   },
   accept: (ports, fill, createdAtMs, signal) => accept(parts, ports, fill, createdAtMs, signal),
+  tellFormerKeys: (ports, envelopes) => tellFormerKeys(parts, ports, envelopes),
+  noteReplaced: (ports, replaced) => noteReplaced(parts, ports, replaced),
 });
 
 async function confirm(
@@ -117,11 +119,13 @@ async function confirm(
   }
 }
 
-async function report(parts: Parts, ports: GossipPorts): Promise<void> {
+async function report(parts: Parts, ports: GossipPorts, isDrained: boolean): Promise<void> {
   const { store, own, clock } = parts;
   const nowMs = clock.now();
-  if ((await store.gaps(nowMs)).length > 0) await store.releaseHeld(nowMs);
+  const hasGaps = (await store.gaps(nowMs)).length > 0;
+  if (hasGaps) await store.releaseHeld(nowMs, isDrained);
   await confirm(parts, ports, []);
+  if (!hasGaps) return;
 
   const reports = (await store.gaps(nowMs)).flatMap(({ author, ...gap }) => {
     // The author may not know this peer's current key yet.
@@ -135,17 +139,18 @@ async function report(parts: Parts, ports: GossipPorts): Promise<void> {
 }
 
 async function accept(
-  { store, own, clock }: Parts,
+  parts: Parts,
   ports: GossipPorts,
   fill: GapFill,
   createdAtMs: number,
   signal: AbortSignal,
 ) {
+  const { store, own, clock } = parts;
   const changes = await verifyKeyChanges(ports, fill, createdAtMs, signal);
   const authorIds = new Set([fill.peer_id, ...changes.map(({ formerId }) => formerId)]);
   const contacts = new Set((await store.peers()).map(({ peerId }) => peerId));
 
-  // A contact's key change is shown in the feed, like one that arrives by itself.
+  // A contact's key change takes effect now, and enters the feed at its place.
   const shown = changes
     .filter(({ formerId }) => contacts.has(formerId))
     .map(({ envelope }) => envelope);
@@ -163,8 +168,80 @@ async function accept(
     },
     signal,
   );
-  await settle(ports, settlement);
+  const place = { stream: fill.stream, after: fill.key_changed_after };
+  const verified = settlement.verified.map((item) =>
+    item.envelope.header.kind === 'public' ? { ...item, place } : item,
+  );
+  await settle(ports, { ...settlement, verified });
   await store.applyFill(fill, changes, clock.now());
+
+  // A key that was already replaced cannot name another successor, so this author stays a stranger.
+  const formerIds = changes.map(({ formerId }) => formerId);
+  if (formerIds.length === 0 || (await contactOf(store, [fill.peer_id]))) return;
+  if (await contactOf(store, formerIds))
+    await sendKeyReplaced(parts, ports, fill.peer_id, fill.peer_id, fill.vouched);
+}
+
+/** Finds a contact that has one of these IDs, or had it before. */
+async function contactOf(store: Parts['store'], ids: readonly string[]) {
+  const changes = (await store.successors()).filter(({ formerId }) => ids.includes(formerId));
+  const wanted = new Set([...ids, ...changes.map(({ peerId }) => peerId)]);
+  return (await store.peers()).find(({ peerId }) => wanted.has(peerId));
+}
+
+function sendKeyReplaced(
+  { own, clock }: Parts,
+  ports: GossipPorts,
+  to: string,
+  formerId: string,
+  ids: string[],
+) {
+  const replaced: KeyReplaced = {
+    type: 'key_replaced',
+    peer_id: own.peerId,
+    former_id: formerId,
+    message_ids: ids,
+  };
+  return queueMeta(ports, signMeta(own, to, replaced, clock.now(), TTL_SECONDS_MAX));
+}
+
+async function tellFormerKeys(parts: Parts, ports: GossipPorts, envelopes: readonly Envelope[]) {
+  if (envelopes.length === 0) return;
+  const formerIds = new Set((await parts.store.successors()).map(({ formerId }) => formerId));
+  const headers = envelopes
+    .map(({ header }) => header)
+    .filter((one) => formerIds.has(one.sender_id));
+
+  for (const [sender, signed] of Map.groupBy(headers, (header) => header.sender_id)) {
+    // A blocked author is no contact, and gets no answer.
+    if (!(await contactOf(parts.store, [sender]))) continue;
+    const ids = signed.filter(({ kind }) => kind === 'direct').map(({ message_id: id }) => id);
+    await sendKeyReplaced(parts, ports, sender, sender, ids);
+  }
+}
+
+/** A peer that has rotated its key ignores the message, which answers one that was still on its way. */
+async function noteReplaced(parts: Parts, ports: GossipPorts, replaced: KeyReplaced) {
+  const { store, own } = parts;
+  const { peer_id: sender, former_id: formerId } = replaced;
+  const contact = await contactOf(store, [sender]);
+  if (contact === undefined) return;
+  const isOwn = formerId === own.peerId;
+  if (!isOwn && (formerId !== sender || contact.peerId === sender)) return;
+
+  const name = contact.name ?? contact.peerId;
+  const error = gossipError(
+    'MESH_ERR_GOSSIP_KEY_REPLACED',
+    isOwn
+      ? `${name} has replaced this peer's key. If this peer was restored from a backup, ${name} must run mesh peer replace.`
+      : `${name} still uses a replaced key. If that peer was restored from a backup, run mesh peer replace.`,
+  );
+  ports.counters.refuse(error.code, sender);
+  ports.warn(`exchanging messages with ${name}`, error);
+  if (!isOwn) return;
+
+  await store.markRefused(contact.peerId, replaced.message_ids, error);
+  await sendKeyReplaced(parts, ports, sender, formerId, []);
 }
 
 /** Returns the fill's valid key changes that lead to its author. */

@@ -10,13 +10,13 @@ import { pastedHex } from '../../system/saved-text.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
 import type { PeerInfo, PeerView, RelayRow } from '../message-view.ts';
-import { AFTER_KEY_CHANGE, positionBytes, type Position } from '../position.ts';
+import { AFTER_KEY_CHANGE, FILLS_GAPS, positionBytes, type Position } from '../position.ts';
 import { SEALED_OVERHEAD_BYTES, sealDirect, sealGroup } from '../sealed.ts';
 import type { OwnKeys } from '../signer.ts';
 import type { GapStore } from '../store/gap-store.ts';
 import type { UserDataStore } from '../store/user-data.ts';
 import { MESSAGES_MAX, findAuthor, findMessage, findMessages, findPeer } from './find.ts';
-import { fillsAhead, vouchForInFlight } from './gaps.ts';
+import { fillsAhead, placeKeyChange } from './gaps.ts';
 import { changeGroup, groupRows, memberId, sendToAll, type SendDirect } from './group-api.ts';
 import { groupsIn, readGroup, invitationIn, invitationText } from './groups.ts';
 import type { PeerApi, PostRequest, SendRequest } from './peer-control.ts';
@@ -180,7 +180,8 @@ async function publish(
   const digest = hash('sha256', JSON.stringify([to.kind, request.to, request.group, text]));
   const id = await store.publish({
     sign: (count, at) => {
-      const seq = at && own.keys.length > 1 ? count + AFTER_KEY_CHANGE : count;
+      const flags = FILLS_GAPS + (own.keys.length > 1 ? AFTER_KEY_CHANGE : 0);
+      const seq = at ? count + flags : count;
       return own.sign({ ...draft, body: bodyAt(at), createdAtMs: clock.now(), seq });
     },
     signFills: await fillsAhead(parts, to.recipientId, draft.ttlSeconds),
@@ -285,7 +286,7 @@ async function changeOwnKey(parts: PeerApiParts, send: SendDirect): Promise<void
 
   own.renew(secretKey);
   const nowMs = clock.now();
-  await vouchForInFlight(parts, nowMs);
+  await placeKeyChange(parts, nowMs);
   const sign = () => own.keyChange(former.peerId, nowMs);
   await store.publish({ sign, publicKey: former.publicKey, recipients: await contactsOf(store) });
   await store.setMark('rotated', nowMs);

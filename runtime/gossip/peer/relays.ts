@@ -236,17 +236,18 @@ export function openInboxes(
   };
 }
 
-/** Posts messages grouped by sender, and returns the results in the original order. */
+/** Posts each run of messages from the same key, so that they reach the relay in their order. */
 async function postEach(
   messages: readonly Outgoing[],
   post: (sender: string, some: readonly Outgoing[]) => ReturnType<RelayClient['post']>,
 ): Promise<readonly PostResult[]> {
-  const results = new Map<Outgoing, PostResult>();
-  const bySender = Map.groupBy(messages, ({ envelope }) => envelope.header.sender_id);
-  for (const [sender, some] of bySender)
-    for (const [at, result] of (await post(sender, some)).entries()) {
-      const one = some[at];
-      if (one !== undefined) results.set(one, result);
-    }
-  return messages.flatMap((one) => results.get(one) ?? []);
+  const results: PostResult[] = [];
+  const senders = messages.map(({ envelope }) => envelope.header.sender_id);
+  let first = 0;
+  for (const [at, sender] of senders.entries()) {
+    if (sender === senders[at + 1]) continue;
+    results.push(...(await post(sender, messages.slice(first, at + 1))));
+    first = at + 1;
+  }
+  return results;
 }

@@ -1,13 +1,21 @@
 /** The store's part in reporting and filling gaps between direct messages. */
 import type { FeedItem } from '../../../actors/gossip/ports/peer-store.ts';
-import { DELIVERY_BYTES_MAX, REQUESTED_IDS_MAX } from '../../../machines/gossip/limits.ts';
+import {
+  DELIVERY_BYTES_MAX,
+  FILL_ITEMS_MAX,
+  REQUESTED_IDS_MAX,
+} from '../../../machines/gossip/limits.ts';
 import type { Gap, GapFill } from '../../../machines/gossip/meta-message.schema.ts';
+import type { CodedError } from '../../../machines/kernel/coded-error.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import {
   addVoid,
   currentId,
+  expiries,
+  KEY_CHANGE,
   moveStreams,
   ownStream,
+  peekPosition,
   REMEMBERED_MS,
   skipVoids,
   TO_PEER,
@@ -31,18 +39,20 @@ export type Fill = Pick<GapFill, 'stream' | 'envelopes' | 'vouched' | 'voids'>;
 type KeyChanges = readonly { readonly formerId: string; readonly publicKey: string }[];
 
 export interface GapStore {
-  /** The stream of this peer's own direct messages. */
-  ownStream(): Promise<number>;
+  /** The stream of this peer's direct messages, and the place of its last key change for `reader`. */
+  placeFor(reader: string): Promise<Pick<GapFill, 'stream' | 'key_changed_after'>>;
+  /** Places a key change after all messages sent so far. Returns the unconfirmed ones by recipient. */
+  placeKeyChange(nowMs: number): Promise<ReadonlyMap<string, Pick<Fill, 'vouched' | 'voids'>>>;
   /** Lists the streams in which messages are held. `peer_id` is the own ID that `author` wrote to. */
   gaps(nowMs: number): Promise<readonly (Gap & { readonly author: string })[]>;
-  /** Releases the held messages whose wait is over. */
-  releaseHeld(nowMs: number): Promise<void>;
+  /** Releases the held messages whose wait is over. `isDrained` says that the inbox is empty. */
+  releaseHeld(nowMs: number, isDrained: boolean): Promise<void>;
   /** Repeats as many of the gap's unconfirmed messages as fit, and declares the numbers between them void. */
   fillFor(gap: Gap, nowMs: number): Promise<Fill>;
   /** Call it after storing the fill's envelopes. Idempotent. */
   applyFill(fill: GapFill, changes: KeyChanges, nowMs: number): Promise<void>;
-  /** Lists this peer's numbered messages that have no receipt yet. */
-  inFlight(): Promise<readonly { readonly id: string; readonly recipient: string }[]>;
+  /** Stops sending these messages to `recipient`. A later receipt still counts. */
+  markRefused(recipient: string, messageIds: readonly string[], error: CodedError): Promise<void>;
   /** Returns the oldest numbered messages that entered the feed after the row of `markConfirmed`. */
   unconfirmed(limit: number): Promise<readonly FeedItem[]>;
   markConfirmed(row: number): Promise<void>;
@@ -53,31 +63,56 @@ const GAPS_MAX = 256;
 const GAPS =
   "SELECT gaps.*, coalesce(last, 0) + 1 AS next, text ->> '$.header.recipient_id' AS reader " +
   'FROM (SELECT author, stream, min(sequence) AS lowest, max(sequence) AS highest, max(rowid) AS newest ' +
-  'FROM held GROUP BY author, stream) AS gaps LEFT JOIN streams USING (author, stream) JOIN held ON held.rowid = newest ' +
+  `FROM held WHERE oldest <> ${KEY_CHANGE} GROUP BY author, stream) AS gaps ` +
+  'LEFT JOIN streams USING (author, stream) JOIN held ON held.rowid = newest ' +
   `ORDER BY gaps.author IN (SELECT peer_id FROM peers) DESC, newest DESC LIMIT ${GAPS_MAX}`;
 const NUMBERED = `SELECT id, recipient FROM outbox WHERE ${IN_FLIGHT} AND sequence > 0`;
+const PLACE_KEY_CHANGE =
+  "INSERT OR REPLACE INTO counters SELECT replace(name, 'sent', 'place'), value FROM counters WHERE name LIKE 'sent %'";
+const REFUSE = `UPDATE outbox SET state = 2, code = ?2, reason = ?3 WHERE id = ?4 AND ${TO_PEER} AND ${IN_FLIGHT}`;
 const UNCONFIRMED =
   'SELECT row, text, stored_at, 1 AS verified FROM unconfirmed CROSS JOIN messages USING (row) ' +
   'CROSS JOIN envelopes USING (row) ORDER BY row LIMIT +?';
 
-export const gapStoreOf = (db: GroupDatabase, release: (nowMs: number) => void): GapStore => ({
-  ownStream: async () => db.read(() => ownStream(db)),
+export const gapStoreOf = (
+  db: GroupDatabase,
+  release: (nowMs: number, isDrained?: boolean) => void,
+): GapStore => ({
+  placeFor: async (reader) =>
+    db.read(() => ({
+      stream: ownStream(db),
+      key_changed_after: counter(db, `place ${currentId(db, reader)}`),
+    })),
+  placeKeyChange: (nowMs) => db.write(() => placeKeyChange(db, nowMs)),
   gaps: async (nowMs) => db.read(() => db.all(GAPS).map((row) => gapIn(db, row, nowMs))),
-  releaseHeld: (nowMs) => db.write(() => release(nowMs)),
+  releaseHeld: (nowMs, isDrained) => db.write(() => release(nowMs, isDrained)),
   fillFor: async (gap, nowMs) => db.read(() => fillFor(db, gap, nowMs)),
   applyFill: (fill, changes, nowMs) =>
     db.write(() => {
       applyFill(db, fill, changes, nowMs);
       release(nowMs);
     }),
-  inFlight: async () =>
-    db
-      .read(() => db.all(NUMBERED))
-      .map((row) => ({ id: hexIn(row, 'id'), recipient: hexIn(row, 'recipient') })),
+  markRefused: (recipient, messageIds, { code, message }) =>
+    db.write(() => {
+      for (const id of messageIds) db.run(REFUSE, octets(recipient), code, message, octets(id));
+    }),
   unconfirmed: async (limit) => db.read(() => db.all(UNCONFIRMED, limit).map(feedItemOf)),
   markConfirmed: (row) =>
     db.write(() => void db.run('DELETE FROM unconfirmed WHERE row <= ?', row)),
 });
+
+function placeKeyChange(db: GroupDatabase, nowMs: number) {
+  db.run(PLACE_KEY_CHANGE);
+
+  const fills = new Map<string, Pick<Fill, 'vouched' | 'voids'>>();
+  for (const [to, rows] of Map.groupBy(db.all(NUMBERED), (row) => hexIn(row, 'recipient'))) {
+    const position = peekPosition(db, to, nowMs);
+    const settled = { first: 0, last: position.oldest - 1, at: 0 };
+    const voids = [settled, ...expiries(db, to, position)].slice(0, FILL_ITEMS_MAX);
+    fills.set(to, { vouched: rows.map((row) => hexIn(row, 'id')), voids });
+  }
+  return fills;
+}
 
 /** The range includes the held messages, because they may wait for their author to vouch for them. */
 function gapIn(db: GroupDatabase, row: Row, nowMs: number): Gap & { author: string } {

@@ -2,12 +2,22 @@
  * Keeps each author's direct messages in order. A message that overtook an earlier one waits in
  * `held` until that one has arrived or is void. Call these functions inside a write.
  */
+import type { VerifiedItem } from '../../../actors/gossip/ports/peer-store.ts';
 import { canonicalEnvelope, isAlive, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { FILL_ITEMS_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import type { GapFill } from '../../../machines/gossip/meta-message.schema.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
-import { AFTER_KEY_CHANGE, positionOf, type Position } from '../position.ts';
-import { counter, envelopeOf, hexIn, numberIn, octets, setCounter, IN_FLIGHT } from './rows.ts';
+import { AFTER_KEY_CHANGE, FILLS_GAPS, positionOf, type Position } from '../position.ts';
+import {
+  counter,
+  envelopeOf,
+  hexIn,
+  numberIn,
+  octets,
+  setCounter,
+  IN_FLIGHT,
+  type Row,
+} from './rows.ts';
 import { ADDITIONS, ORIGIN } from './schema.ts';
 
 export type VoidRange = GapFill['voids'][number];
@@ -18,10 +28,17 @@ const IN_STREAM = 'WHERE author = ? AND stream = ?';
 /** Selects the outbox rows for all keys of the peer `?1`. */
 export const TO_PEER =
   'recipient IN (SELECT ?1 UNION SELECT peer_id FROM successors WHERE successor = ?1)';
+/** Selects the messages from all keys of the peer `?1`. */
+export const OF_PEER =
+  'sender IN (SELECT ?1 UNION SELECT peer_id FROM successors WHERE successor = ?1)';
 /** A message may be written just before its predecessor expires, and then be on its way for as long. */
 export const REMEMBERED_MS = 2 * 1000 * TTL_SECONDS_MAX;
-/** How long a new key has to vouch for a former key's message. Releases up to 0.4.0 never do. */
+/** How long a former key's message may hold back others, if no voucher for it is expected. */
 const VOUCH_TIMEOUT_MS = 10_000;
+/** Longer than a relay's lease, so that a message that the relay still has arrives first. */
+const EXPIRED_WAIT_MS = 70_000;
+/** `held.oldest` of a key change. It sorts before the message with the same number. */
+export const KEY_CHANGE = -1;
 
 export function currentId(db: GroupDatabase, peerId: string): string {
   const changed = db.get('SELECT successor FROM successors WHERE peer_id = ?', octets(peerId));
@@ -43,11 +60,16 @@ export function addOrdering(db: GroupDatabase): void {
 
 export const ownStream = (db: GroupDatabase): number => counter(db, 'epoch') % 2 ** 32;
 
-/** Takes the next position for a message to `recipient`. */
+/** Takes the next position for a message to a peer. */
 export function nextPosition(db: GroupDatabase, to: string, nowMs: number): Position {
+  const position = peekPosition(db, to, nowMs);
+  setCounter(db, `sent ${currentId(db, to)}`, position.sequence);
+  return position;
+}
+
+export function peekPosition(db: GroupDatabase, to: string, nowMs: number): Position {
   const recipient = currentId(db, to);
   const sequence = counter(db, `sent ${recipient}`) + 1;
-  setCounter(db, `sent ${recipient}`, sequence);
   const pending = db.get(
     'SELECT min(sequence) AS oldest, max(expires_at) AS until FROM outbox ' +
       `WHERE ${IN_FLIGHT} AND sequence > 0 AND expires_at > ?2 AND ${TO_PEER}`,
@@ -63,10 +85,10 @@ export function nextPosition(db: GroupDatabase, to: string, nowMs: number): Posi
 }
 
 /**
- * A position only says when all earlier messages have expired. Returns the runs of messages just
- * before it that expire sooner, which is none if all messages have the same lifetime.
+ * Returns when the unconfirmed messages before a position expire: first all of them, then ever
+ * shorter runs that expire sooner. There are no such runs if all messages have the same lifetime.
  */
-export function earlyVoids(db: GroupDatabase, to: string, position: Position): VoidRange[] {
+export function expiries(db: GroupDatabase, to: string, position: Position): VoidRange[] {
   const recipient = octets(currentId(db, to));
   const last = position.sequence - 1;
   const lastToExpire =
@@ -79,7 +101,7 @@ export function earlyVoids(db: GroupDatabase, to: string, position: Position): V
     voids.push({ first, last, at: Number(longest?.['expires_at'] ?? 0) });
     first = Number(longest?.['sequence'] ?? last) + 1;
   }
-  return voids.slice(1);
+  return voids;
 }
 
 export function addVoid(db: GroupDatabase, stream: Stream, range: VoidRange, nowMs: number): void {
@@ -104,6 +126,17 @@ export function defer(db: GroupDatabase, envelope: Envelope, at: Position, nowMs
   const values = [octets(id), author, ...columns, canonicalEnvelope(envelope)];
   db.run('INSERT INTO held VALUES (?, ?, ?, ?, ?, ?, ?, ?)', ...values);
   return author;
+}
+
+/** Holds a key change until the messages before it have entered the feed or are void. */
+export function deferKeyChange(
+  db: GroupDatabase,
+  envelope: Envelope,
+  { stream, after }: NonNullable<VerifiedItem['place']>,
+  nowMs: number,
+): void {
+  const waitSeconds = envelope.header.ttl_seconds;
+  defer(db, envelope, { stream, sequence: after + 1, oldest: KEY_CHANGE, waitSeconds }, nowMs);
 }
 
 /** The first number from `first` on that is not void at the time `at`. */
@@ -133,11 +166,45 @@ const lacksVoucher = (db: GroupDatabase, [author]: Stream, { header }: Envelope)
   currentId(db, header.sender_id) !== header.sender_id &&
   !db.get('SELECT 1 FROM vouched WHERE author = ? AND id = ?', author, octets(header.message_id));
 
+/** Whether a held message competes with a trusted one for its number. */
+const hasRival = (db: GroupDatabase, stream: Stream, sequence: number): boolean =>
+  db
+    .all(`SELECT text FROM held ${IN_STREAM} AND sequence = ?`, ...stream, sequence)
+    .some((row) => !lacksVoucher(db, stream, envelopeOf(row['text'])));
+
+/**
+ * Whether the gap before a held message of 0.4.0 has presumably expired. That release declares nothing
+ * void, and only says when the last of its earlier messages expires. If that message is here, the
+ * missing ones expire sooner. One that arrives after all still enters the feed.
+ */
+function isPresumedExpired(db: GroupDatabase, held: Row, { header }: Envelope, nowMs: number) {
+  if (header.seq >= FILLS_GAPS || nowMs < numberIn(held, 'stored_at') + EXPIRED_WAIT_MS)
+    return false;
+
+  const lastToExpire =
+    'SELECT 1 FROM messages JOIN envelopes USING (row) WHERE kept = 0 AND kind = 1 AND expires_at > ?2 ' +
+    `AND ${OF_PEER} AND created_at + 1000 * (text ->> '$.header.ttl_seconds') > ?2`;
+  // A position rounds the time up to whole seconds.
+  const roundedDownMs = numberIn(held, 'until') - 1000;
+  return db.get(lastToExpire, held['author'] as Uint8Array, roundedDownMs) !== undefined;
+}
+
 /** Adds a message to the feed. `missed` counts the messages just before it that never arrived. */
 type Append = (envelope: Envelope, deferredMs: number, missed: number, origin: number) => void;
 
-/** Appends the held messages of `author`, or of everybody, that need not wait any longer. */
-export function release(db: GroupDatabase, nowMs: number, append: Append, author?: Uint8Array) {
+/**
+ * Appends the held messages of `author`, or of everybody, that need not wait any longer. `isDrained`
+ * says that the inbox at the relay is empty.
+ */
+export function release(
+  db: GroupDatabase,
+  nowMs: number,
+  append: Append,
+  {
+    author,
+    isDrained = false,
+  }: { readonly author?: Uint8Array; readonly isDrained?: boolean } = {},
+) {
   const streams = db.all(
     'SELECT author, stream, max(iif(until <= ?, sequence, oldest)) AS oldest FROM held ' +
       `WHERE ${author ? 'author = ?' : '? IS NULL'} GROUP BY author, stream`,
@@ -146,34 +213,46 @@ export function release(db: GroupDatabase, nowMs: number, append: Append, author
   );
   for (const row of streams) {
     const stream = [row['author'] as Uint8Array, numberIn(row, 'stream')] as const;
-    releaseStream(db, stream, numberIn(row, 'oldest'), nowMs, append);
+    releaseStream(db, stream, { oldest: numberIn(row, 'oldest'), nowMs, isDrained }, append);
   }
 }
 
 function releaseStream(
   db: GroupDatabase,
   stream: Stream,
-  oldest: number,
-  nowMs: number,
+  { oldest, nowMs, isDrained }: { oldest: number; nowMs: number; isDrained: boolean },
   append: Append,
 ) {
   const isPassed = (first: number, last: number) =>
     first > last || skipVoids(db, stream, first, nowMs) > last;
-  const firstHeld = `SELECT * FROM held ${IN_STREAM} ORDER BY sequence LIMIT 1`;
+  const firstHeld = `SELECT * FROM held ${IN_STREAM} ORDER BY sequence, oldest LIMIT 1`;
   let last = Number(db.get(`SELECT last FROM streams ${IN_STREAM}`, ...stream)?.['last'] ?? 0);
 
   for (let next; (next = db.get(firstHeld, ...stream));) {
     const sequence = numberIn(next, 'sequence');
-    if (!isPassed(Math.max(last + 1, oldest), sequence - 1)) break;
-
     const envelope = envelopeOf(next['text']);
+    const { header } = envelope;
+    const isKeyChange = header.kind === 'public';
+    const isEarly = !isPassed(Math.max(last + 1, oldest), sequence - 1);
+    if (isEarly && (isKeyChange || !isDrained || !isPresumedExpired(db, next, envelope, nowMs)))
+      break;
+
     const deferredMs = Math.max(0, nowMs - numberIn(next, 'stored_at'));
-    const isNewKey = lacksKeyChange(db, stream, envelope);
-    const isFormerKey = lacksVoucher(db, stream, envelope);
-    if (isNewKey && isAlive(envelope.header, nowMs)) break;
-    if (isFormerKey && deferredMs < VOUCH_TIMEOUT_MS && !isPassed(sequence, sequence)) break;
+    const isNewKey = !isKeyChange && lacksKeyChange(db, stream, envelope);
+    const isFormerKey = !isKeyChange && lacksVoucher(db, stream, envelope);
+    if (isNewKey && isAlive(header, nowMs)) break;
+    if (isFormerKey && !isPassed(sequence, sequence)) {
+      // A stolen key must not hold back the messages that are known to be genuine.
+      const isOpen = sequence >= Math.max(last + 1, oldest) && !hasRival(db, stream, sequence);
+      const expectsVoucher = isOpen && header.seq >= FILLS_GAPS && isAlive(header, nowMs);
+      if (expectsVoucher || deferredMs < VOUCH_TIMEOUT_MS) break;
+    }
 
     db.run('DELETE FROM held WHERE id = ?', next['id'] as Uint8Array);
+    if (isKeyChange) {
+      append(envelope, deferredMs, 0, ORIGIN.proven);
+      continue;
+    }
     if (isNewKey || isFormerKey) {
       append(envelope, deferredMs, 0, ORIGIN.doubtful);
       passOver(db, envelope);

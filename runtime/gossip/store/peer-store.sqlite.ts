@@ -37,10 +37,18 @@ import { systemRandom } from '../../system/random.system.ts';
 import { databaseError } from '../../system/sqlite/errors.ts';
 import { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { peerError } from '../errors.ts';
-import { AFTER_KEY_CHANGE, positionOf } from '../position.ts';
+import { FILLS_GAPS, positionOf } from '../position.ts';
 import { newKeyIn } from '../signer.ts';
 import { gapStoreOf, type GapStore } from './gap-store.ts';
-import { addOrdering, defer, earlyVoids, nextPosition, passOver, release } from './ordering.ts';
+import {
+  addOrdering,
+  defer,
+  deferKeyChange,
+  expiries,
+  nextPosition,
+  passOver,
+  release,
+} from './ordering.ts';
 import { keep, userDataOf, succeed, type OwnMessage, type UserDataStore } from './user-data.ts';
 import { EXPIRED, LAPSED, NOT_EXPIRED, prune } from './pruning.ts';
 import { queriesOf } from './queries.ts';
@@ -192,8 +200,8 @@ export async function openPeerStore(
       throw peerError('MESH_ERR_PEER_MESSAGE', `Another message has the id ${request.key}.`);
     const [nowMs, to = ''] = [clock.now(), ...recipients];
     const position = options.isOrdered ? nextPosition(db, to, nowMs) : undefined;
-    // If a fill does not fit, the reader asks for it.
-    const fills = position && options.signFills?.(earlyVoids(db, to, position));
+    // The position itself has the first expiry. If a fill does not fit, the reader asks for it.
+    const fills = position && options.signFills?.(expiries(db, to, position).slice(1));
     for (const fill of fills ?? []) enqueue(db, fill, recipients, notifyOutbox);
 
     const envelope = sign(nextSeq(), position);
@@ -207,7 +215,8 @@ export async function openPeerStore(
     if (values) db.run('INSERT INTO requests VALUES (?, ?, ?, ?)', ...values);
     return id;
   };
-  const releaseHeld = (nowMs: number) => void settle(db, { ...NOTHING, nowMs }, notifyFeed, true);
+  const releaseHeld = (nowMs: number, isDrained = false) =>
+    void settle(db, { ...NOTHING, nowMs }, notifyFeed, { isDrained });
 
   return {
     nextSeq: () => db.write(nextSeq),
@@ -326,7 +335,7 @@ export async function openPeerStore(
           .all(
             'SELECT text FROM messages JOIN envelopes ON envelopes.row = messages.row WHERE sender = ?1 AND ' +
               '(created_at > ?2 + ?4 OR (expires_at <= ?2 AND (created_at < ?3 OR created_at < stored_at - ?4 ' +
-              `OR EXISTS (SELECT 1 FROM posts WHERE seq = json_extract(text, '$.header.seq') % ${AFTER_KEY_CHANGE} AND ` +
+              `OR EXISTS (SELECT 1 FROM posts WHERE seq = json_extract(text, '$.header.seq') % ${FILLS_GAPS} AND ` +
               'iif(boot_id = ?6, created_at < ?2 - (?7 - boot_ms) - ?4, expires_at - created_at > ?7))))) ' +
               `AND NOT EXISTS (SELECT 1 FROM outbox WHERE outbox.id = messages.id AND (state = 1 OR NOT ${NOT_EXPIRED})) ` +
               'ORDER BY messages.row LIMIT +?5',
@@ -354,7 +363,7 @@ export async function openPeerStore(
           db.run('DELETE FROM messages WHERE row = ?', row);
           db.run('DELETE FROM envelopes WHERE row = ?', row);
           if (!next.equals(old))
-            db.run('DELETE FROM posts WHERE seq = ?', envelope.header.seq % AFTER_KEY_CHANGE);
+            db.run('DELETE FROM posts WHERE seq = ?', envelope.header.seq % FILLS_GAPS);
           if (!next.equals(old)) db.run('UPDATE requests SET id = ? WHERE id = ?', next, old);
           const sender = octets(envelope.header.sender_id);
           db.run('UPDATE keys SET messages = messages - 1 WHERE peer_id = ?', sender);
@@ -515,7 +524,7 @@ function settle(
   db: GroupDatabase,
   { nowMs, keys, verified, quarantined, rejected }: Settlement,
   onGrown: (row: number) => void,
-  isSweep = false,
+  sweep?: { readonly isDrained: boolean },
 ): SettlementResult {
   const firstRow = counter(db, 'row');
   let row = firstRow;
@@ -552,7 +561,7 @@ function settle(
     if (deferredMs > 0) db.run(EXTEND_KEY, endsAt, sender);
   };
 
-  const store = ({ envelope, from }: VerifiedItem): ItemResult => {
+  const store = ({ envelope, from, place }: VerifiedItem): ItemResult => {
     const { header } = envelope;
     const id = octets(header.message_id);
     const author = authors.get(header.sender_id) ?? readAuthor(octets(header.sender_id));
@@ -570,7 +579,8 @@ function settle(
     }
     author.messages++;
     const position = from === header.sender_id ? undefined : positionOf(envelope);
-    if (position) release(db, nowMs, append, defer(db, envelope, position, nowMs));
+    if (position) release(db, nowMs, append, { author: defer(db, envelope, position, nowMs) });
+    else if (place) deferKeyChange(db, envelope, place, nowMs);
     else append(envelope);
     const newKey = newKeyIn(envelope);
     if (newKey === undefined) return 'stored';
@@ -603,7 +613,7 @@ function settle(
   for (const [peerId, key] of Object.entries(keys)) saveKey(db, peerId, key, nowMs);
   const result = { verified: verified.map(store), quarantined: quarantined.map(quarantine) };
   // A held message may have waited long enough.
-  if (isSweep) release(db, nowMs, append);
+  if (sweep) release(db, nowMs, append, sweep);
   const update = 'UPDATE keys SET messages = ?, expires_at = max(expires_at, ?) WHERE peer_id = ?';
   for (const { id, messages, neededUntil } of authors.values())
     db.run(update, messages, neededUntil, id);

@@ -5,7 +5,14 @@ import { CLOCK_SKEW_MS } from '../../../machines/gossip/session-limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import type { Position } from '../position.ts';
-import { currentId, moveStreams, passOver, REMEMBERED_MS, type VoidRange } from './ordering.ts';
+import {
+  currentId,
+  moveStreams,
+  OF_PEER,
+  passOver,
+  REMEMBERED_MS,
+  type VoidRange,
+} from './ordering.ts';
 import { LAPSED } from './pruning.ts';
 import { feedItemOf } from './queries.ts';
 import {
@@ -193,15 +200,13 @@ export function setRule(db: GroupDatabase, peerId: string, rule: Rule | null): v
     id,
   );
 
-  const ofAnyKey =
-    'sender IN (SELECT ?1 UNION SELECT peer_id FROM successors WHERE successor = ?1)';
   db.run(
-    `INSERT OR IGNORE INTO ended SELECT id, expires_at + ?2 FROM messages WHERE ${ofAnyKey}`,
+    `INSERT OR IGNORE INTO ended SELECT id, expires_at + ?2 FROM messages WHERE ${OF_PEER}`,
     id,
     2 * CLOCK_SKEW_MS,
   );
-  db.run(`DELETE FROM envelopes WHERE row IN (SELECT row FROM messages WHERE ${ofAnyKey})`, id);
-  db.run(`DELETE FROM messages WHERE ${ofAnyKey}`, id);
+  db.run(`DELETE FROM envelopes WHERE row IN (SELECT row FROM messages WHERE ${OF_PEER})`, id);
+  db.run(`DELETE FROM messages WHERE ${OF_PEER}`, id);
   db.run('DELETE FROM quarantine WHERE sender = ?', id);
   for (const held of db.all('DELETE FROM held WHERE author = ? RETURNING id, text', id)) {
     const envelope = envelopeOf(held['text']);
@@ -261,10 +266,11 @@ export function succeed(
 
   // Numbering continues if the peer still has its store: it signed the change, which then has a
   // row, or it was restored from a backup with an earlier key.
-  if (row !== undefined || currentId(db, next.toString('hex')) === formerId) {
-    const names = [next, former].map((id) => `sent ${id.toString('hex')}`);
-    db.run('UPDATE OR IGNORE counters SET name = ? WHERE name = ?', ...names);
-  }
+  if (row !== undefined || currentId(db, next.toString('hex')) === formerId)
+    for (const kind of ['sent', 'place']) {
+      const names = [next, former].map((id) => `${kind} ${id.toString('hex')}`);
+      db.run('UPDATE OR IGNORE counters SET name = ? WHERE name = ?', ...names);
+    }
 
   saveKey(db, next.toString('hex'), publicKey, nowMs);
   db.run(

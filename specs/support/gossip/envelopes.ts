@@ -9,6 +9,8 @@ import {
   type EnvelopeContent,
   type PeerKey,
 } from '../../../runtime/gossip/envelope-crypto.ts';
+import { FILLS_GAPS } from '../../../runtime/gossip/position.ts';
+import type { OwnKeys } from '../../../runtime/gossip/signer.ts';
 
 export const MESH = 'home';
 /** A moment that is now for all samples. */
@@ -59,3 +61,8 @@ export const addressed = (envelope: Envelope): Outgoing => ({
   envelope,
   recipient: envelope.header.recipient_id,
 });
+
+/** Makes a peer sign its direct messages as 0.4.0 does. */
+export function signWithoutFlags(own: OwnKeys): void {
+  own.sign = (draft) => own.signerOf(own.peerId).sign({ ...draft, seq: draft.seq % FILLS_GAPS });
+}

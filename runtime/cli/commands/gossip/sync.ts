@@ -42,6 +42,9 @@ export const run: Run = async (invocation) => {
       home,
       meshId: all.meshId,
       relay: relayOf(home, all),
+      logger: ({ level, message }) => {
+        if (level === 'warn') invocation.out.note(message);
+      },
     });
     try {
       const step = await follow(invocation, own, signals, timeoutS);

@@ -3,12 +3,13 @@ import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, it } from 'vitest';
 import { progressOf } from '../../../../runtime/gossip/message-view.ts';
 import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
-import { positionBytes, positionOf } from '../../../../runtime/gossip/position.ts';
+import { FILLS_GAPS, positionBytes, positionOf } from '../../../../runtime/gossip/position.ts';
 import { sealDirect } from '../../../../runtime/gossip/sealed.ts';
 import { OwnKeys } from '../../../../runtime/gossip/signer.ts';
 import { isWritingFiles, OutagePeer } from '../../../simulation/outage-peer.ts';
 import { SimNetwork } from '../../../simulation/sim-network.ts';
 import { SimRelay } from '../../../simulation/sim-relay.ts';
+import { signWithoutFlags } from '../../../support/gossip/envelopes.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { seededRandom } from '../../../support/supervised.ts';
 import { settle, VirtualClock } from '../../../support/virtual-clock.ts';
@@ -65,6 +66,7 @@ async function pair() {
     relay,
     clock,
     folder,
+    violations,
     run,
     send: (text: string, ttlSeconds?: number) => ann.api.send({ to: 'bob', text, ttlSeconds }),
     read: () =>
@@ -108,6 +110,33 @@ describe('a gap between direct messages', { tags: ['slow'] }, () => {
     await at.run([at.ann], 6_000);
     await at.run([at.bob]);
     expect(at.read()).toBe('a0 b0 e2');
+  });
+
+  it('is passed after more than a lease if a message of 0.4.0 has presumably expired', async () => {
+    await using at = await pair();
+    at.relay.loses = ({ header }) => header.kind === 'meta';
+    signWithoutFlags(at.ann.own);
+    await at.run([at.ann]);
+    for (const [text, ttlSeconds] of [['a'], ['b', 2], ['c'], ['d', 2], ['e']])
+      await at.send(text, ttlSeconds);
+    await at.run([at.ann], 6_000);
+    await at.run([at.bob], 60_000);
+    expect(at.read()).toBe('a0');
+    await at.run([at.bob], 20_000);
+    expect(at.read()).toBe('a0 c1 e1');
+  });
+
+  it.each([
+    ['0.4.0 that outlives the earlier ones', true, 2_000],
+    ['this release', false, 0],
+  ])('stays for a missing message of %s', async (_, isOld, pauseMs) => {
+    await using at = await pair();
+    if (isOld) signWithoutFlags(at.ann.own);
+    at.relay.loses = (envelope) => positionOf(envelope)?.sequence === 2;
+    for (const text of 'abc') await at.run([at.ann], pauseMs).then(() => at.send(text));
+    await at.run([at.ann]);
+    await at.run([at.bob], 120_000);
+    expect(at.read()).toBe('a0');
   });
 
   it('is passed without the sender if the reader rejected its message', async () => {
@@ -169,7 +198,52 @@ describe('a key change', { tags: ['slow'] }, () => {
     expect(at.read()).toBe('a0 b0');
   });
 
-  it('that a restore has undone counts the messages to the lost key as missed', async () => {
+  it('enters the feed after the messages before it, even if it overtakes them', async () => {
+    await using at = await pair();
+    const { ann, bob, run } = at;
+    const texts = () => bob.readOfContacts.map(({ text, missed }) => `${text} ${missed}`);
+    at.relay.loses = upTo(1);
+    await run([ann]);
+    for (const text of 'ab') await at.send(text);
+    const { peerId } = await ann.rotateKey();
+    await at.send('c');
+    await run([ann]);
+    await run([bob], 30_000);
+    expect(texts()).toEqual([]);
+    expect(await bob.api.peers()).toMatchObject([{ peerId }]);
+
+    await run([ann, bob]);
+    expect(texts()).toEqual(['a 0', 'b 0', '(has a new key) 0', 'c 0']);
+  });
+
+  it('does not wait for a message that has expired', async () => {
+    await using at = await pair();
+    await at.run([at.ann]);
+    await at.send('a');
+    await at.send('b', 2);
+    await at.ann.rotateKey();
+    await at.run([at.ann], 6_000);
+    await at.run([at.bob]);
+    expect(at.bob.readOfContacts.map(({ text }) => text)).toEqual(['a', '(has a new key)']);
+  });
+
+  it('keeps a message that it overtook until the new key has vouched for it', async () => {
+    await using at = await pair();
+    const { ann, bob, relay, run } = at;
+    const { peerId: id, publicKey } = ann.own;
+    relay.loses = ({ header }) => header.kind !== 'public';
+    const [{ envelope }] = await ann.store.findMessages((await at.send('a')).id, 1);
+    await ann.rotateKey();
+    await run([ann, bob]);
+
+    relay.loses = () => false;
+    relay.post({ id, publicKey }, [{ envelope, recipient: bob.own.peerId }]);
+    await run([bob], 60_000);
+    await run([ann, bob]);
+    expect([at.read(), await at.progress()]).toEqual(['a0', ['arrived']]);
+  });
+
+  it('that a restore has undone is reported on both sides, until the contact accepts the key', async () => {
     await using at = await pair();
     const { ann, bob, run } = at;
     const { meshId, publicKey, secretKey } = bob.own;
@@ -182,9 +256,44 @@ describe('a key change', { tags: ['slow'] }, () => {
     await bob.restore(true);
     bob.own = new OwnKeys(meshId, secretKey, []);
     await exchange('b');
+    const { id } = await bob.api.send({ to: 'ann', text: 'x' });
+    await run([ann, bob]);
+    const code = 'MESH_ERR_GOSSIP_KEY_REPLACED';
+    expect(await bob.api.deadLetters()).toMatchObject([{ id, state: 'refused', code }]);
+    const warned = at.violations.splice(0).map((warning) => warning.split(':')[0]);
+    expect(new Set(warned)).toEqual(
+      new Set(['bob exchanging messages with ann', 'ann exchanging messages with bob']),
+    );
+
     await ann.api.replacePeer({ who: 'bob', publicKey });
     await exchange('c');
     expect(at.read()).toBe('a0 c1');
+    expect(ann.readOfContacts.at(-1)).toMatchObject({ text: 'x', authorName: 'bob' });
+    expect(await bob.api.deadLetters()).toEqual([]);
+  });
+
+  it('that a restore has undone is also reported if the peer has rotated its key again', async () => {
+    await using at = await pair();
+    const { ann, bob, run } = at;
+    const { meshId, secretKey } = bob.own;
+    await bob.backUp(false);
+    await bob.rotateKey();
+    await run([ann, bob]);
+
+    await bob.restore(true);
+    bob.own = new OwnKeys(meshId, secretKey, []);
+    await run([bob]);
+    await bob.rotateKey();
+    const { id } = await bob.api.send({ to: 'ann', text: 'x' });
+    await run([ann, bob], 20_000);
+    const code = 'MESH_ERR_GOSSIP_KEY_REPLACED';
+    expect(await bob.api.deadLetters()).toMatchObject([{ id, code }]);
+    expect(at.violations.splice(0)).not.toEqual([]);
+
+    await ann.api.replacePeer({ who: 'bob', publicKey: bob.own.publicKey });
+    await run([ann, bob], 20_000);
+    expect(ann.readOfContacts.at(-1)).toMatchObject({ text: 'x', authorName: 'bob' });
+    at.violations.length = 0;
   });
 
   it('does not delay the message of a stranger who has gone offline', async () => {
@@ -213,7 +322,7 @@ describe('a key change', { tags: ['slow'] }, () => {
       recipientId: bob.own.peerId,
       body: sealDirect(Buffer.from('x'), keys, positionBytes(positionOf(envelope))),
       createdAtMs: envelope.header.created_at,
-      seq: 1,
+      seq: FILLS_GAPS + 1,
       ttlSeconds: 3600,
     });
     relay.loses = () => false;

@@ -17,7 +17,11 @@ import {
   openPeerStore,
 } from '../../../../../runtime/gossip/store/peer-store.sqlite.ts';
 import { systemClock } from '../../../../../runtime/system/clock.system.ts';
-import { publicMessage, samplePeer } from '../../../../support/gossip/envelopes.ts';
+import {
+  publicMessage,
+  samplePeer,
+  signWithoutFlags,
+} from '../../../../support/gossip/envelopes.ts';
 import { relayWorld } from '../../../../support/gossip/relay-world.ts';
 import { scratch } from '../../../../support/scratch.ts';
 import { until } from '../../../../support/until.ts';
@@ -158,8 +162,9 @@ describe('direct messages', () => {
     expect(await at.bob.messages({ kind: 'direct' })).toMatchObject([{ isContact: false }]);
   });
 
-  it('count as missed, and get no receipt, if nothing vouches for their former key', async () => {
+  it('count as missed, and get no receipt, if 0.4.0 signed them with a former key', async () => {
     await using at = await contacts();
+    signWithoutFlags(at.ann.own);
     const { id } = await at.ann.send({ to: 'bob', text: 'a' });
     await at.ann.rotateKey();
     await at.ann.send({ to: 'bob', text: 'b' });
