@@ -37,7 +37,10 @@ export class Arrivals {
 
   /** Call it whenever time has passed. `online` has the peers that run and reach the relay. */
   async observe(online: readonly OutagePeer[], nowMs: number): Promise<void> {
-    for (const sent of this.#sent.filter(({ to, id, isArrived }) => to && id && !isArrived)) {
+    const open = this.#sent.filter(({ to, id, isArrived }) => to && id && !isArrived);
+    const changed = open.filter(({ from }) => from.hasCommitted);
+    for (const { from } of changed) from.hasCommitted = false;
+    for (const sent of changed) {
       const [delivery] = await sent.from.store.deliveries([sent.id]);
       if (!delivery?.arrivedAtMs) continue;
       sent.isArrived = true;

@@ -57,6 +57,8 @@ export class OutagePeer {
   isRestorable = false;
   /** The peer is killed right after this many further commits. */
   commitsLeft = Infinity;
+  /** Whether the peer has committed anything since the rules last looked at its deliveries. */
+  hasCommitted = false;
   readonly #world: OutageParts;
   readonly #home: string;
   #store!: Awaited<ReturnType<typeof openPeerStore>>;
@@ -216,6 +218,7 @@ export class OutagePeer {
               } finally {
                 world.calls--;
               }
+              this.hasCommitted ||= COMMITS.has(name);
               if (COMMITS.has(name) && !party.isDead && --this.commitsLeft <= 0) this.kill();
               return party.isDead ? never() : result;
             },
@@ -252,4 +255,5 @@ const COMMITS = new Set([
   'markArrived',
   'applyFill',
   'releaseHeld',
+  'placeKeyChange',
 ]);
