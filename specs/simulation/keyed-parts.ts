@@ -103,6 +103,9 @@ export async function runPartsSeed(seed, plant) {
         violations.add(`edit ${edit} of ${path} is lost or doubled`);
   }
 
+  // The victim's slot may still belong to a dead process.
+  const waiting = `SELECT 1 FROM mesh_mail WHERE path = '${VICTIM}' AND seq > 0`;
+  for (let lease = 0; lease < 30 && rows(waiting).length > 0; lease++) await world.run(LEASE_MS);
   const isSuspended = rows(`SELECT 1 FROM mesh_hold WHERE code = '${DAMAGED}'`).length === 1;
   if (onMisfit === 'fresh') {
     const kept = rows(`SELECT record FROM mesh_quarantine WHERE path = '${VICTIM}'`);
