@@ -40,6 +40,7 @@ export type Poll = { readonly everyMs: number; readonly rev: number; readonly se
 interface Watcher {
   readonly user: unknown;
   readonly endsMs: number;
+  readonly maySplice: boolean;
   /** Undefined until the actor has been read, and after the client has left. */
   stream: ReadableStreamDefaultController<Uint8Array> | undefined;
   sent: Shown | undefined;
@@ -62,7 +63,8 @@ export class Audience {
   #unread: AnyMachineSnapshot | undefined;
   #state: { readonly status: string; readonly context?: unknown } = { status: 'active' };
   #end: 'finished' | 'interrupted' | undefined;
-  #lastFrame: { readonly from: Shown; readonly to: Shown; readonly bytes: Uint8Array } | undefined;
+  /** The last frame for clients that can splice, and for those that cannot. */
+  readonly #lastFrames = new Map<boolean, { from: Shown; to: Shown; bytes: Uint8Array }>();
 
   constructor(tree: Tree, path: string, host: Host) {
     this.#tree = tree;
@@ -89,13 +91,14 @@ export class Audience {
   }
 
   /** Returns a stream of server-sent events, which starts with this user's whole view. */
-  async join(user: unknown, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
+  async join(user: unknown, { signal, headers }: Request): Promise<ReadableStream<Uint8Array>> {
     // The random part keeps the clients that connected together from reconnecting together.
     const lifeMs = (this.#host.recheckMs - this.#heartbeatMs) * (1 - Math.random() / 5);
     const endsMs = performance.now() + lifeMs;
     const watcher: Watcher = {
       user,
       endsMs,
+      maySplice: headers.get('accept')?.includes(';splice=1') ?? false,
       stream: undefined,
       sent: undefined,
       hasUnread: false,
@@ -219,18 +222,18 @@ export class Audience {
     if (!to) return undefined;
 
     const isLast = this.#end === 'finished' || undefined;
-    const last = this.#lastFrame;
+    const last = this.#lastFrames.get(watcher.maySplice);
     // Most views change in the same way, so most clients can share one frame.
     const isSameStep = from && from.rev === last?.from.rev && to.rev === last.to.rev && !isLast;
     if (isSameStep && changeAlike(last.from.view, last.to.view, from.view, to.view))
       return last.bytes;
     const { rev } = to;
     const frame: Frame = from
-      ? { rev, changes: diff(stateOf(from), stateOf(to)), isLast }
+      ? { rev, changes: diff(stateOf(from), stateOf(to), watcher.maySplice), isLast }
       : { rev, state: stateOf(to), isLast };
     // `node:http` would wrap any other array in a Buffer for each client.
     const bytes = Buffer.from(encoder.encode(`data: ${JSON.stringify(frame)}\n\n`).buffer);
-    if (from) this.#lastFrame = { from, to, bytes };
+    if (from) this.#lastFrames.set(watcher.maySplice, { from, to, bytes });
     return bytes;
   }
 

@@ -138,7 +138,9 @@ export class Feed implements Follower {
   async #read(attempt: AbortController, pollMs: number): Promise<Outcome> {
     const { signal } = attempt;
     // Parameters of `Accept` leave the URL as it is, and need no CORS preflight.
-    const poll = pollMs ? `;poll=${pollMs};rev=${this.#rev};seen=${this.#digest || 0}` : '';
+    const poll = pollMs
+      ? `;poll=${pollMs};rev=${this.#rev};seen=${this.#digest || 0}`
+      : ';splice=1';
     const priority = pollMs > POLL_MS ? 'low' : 'auto';
     const init = { headers: { accept: EVENT_STREAM + poll }, cache: 'no-store', priority, signal };
     const response = await this.#fetch.call(undefined, this.#url, init as RequestInit);

@@ -74,7 +74,7 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
     audiences.set(path, audience);
 
     const poll = pollIn(request);
-    const body = await (poll ? audience.poll(user, poll) : audience.join(user, request.signal));
+    const body = await (poll ? audience.poll(user, poll) : audience.join(user, request));
     return new Response(body, { headers: { ...STREAM_HEADERS } });
   }
 

@@ -1,10 +1,17 @@
-/** The difference between two values as JSON. A growing string or array costs only its addition. */
+/** The difference between two values as JSON. An edited string or array costs only its edit. */
 
 type Key = string | number;
 type Fields = Readonly<Record<Key, unknown>>;
 
-/** Replaces (`=`), appends to (`+`) or removes (`-`) the value at a path. */
-export type Change = readonly [path: readonly Key[], how: '=' | '+' | '-', value?: unknown];
+/** Replaces (`=`), appends to (`+`), splices (`~`) or removes (`-`) the value at a path. */
+export type Change = readonly [path: readonly Key[], how: '=' | '+' | '~' | '-', value?: unknown];
+
+type Splice = readonly [at: number, deleted: number, inserted: unknown];
+
+/** A shorter string is sent whole, and a shorter array is compared by index. */
+const SPLICED_MIN = 8;
+/** How many inserted or deleted items are recognized between two other changes. */
+const SHIFT_MAX = 32;
 
 const isPlain = (value: unknown): value is Fields =>
   typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype;
@@ -19,16 +26,82 @@ function visible(value: unknown): unknown {
   return typeof seen === 'function' || typeof seen === 'symbol' ? undefined : seen;
 }
 
-/** Returns the changes that turn the JSON of `before` into the JSON of `after`. */
-export function diff(before: unknown, after: unknown, path: readonly Key[] = []): Change[] {
+/** True only if both have the same JSON. */
+function isEqual(before: unknown, after: unknown): boolean {
+  const [a, b] = before === after ? [] : [visible(before), visible(after)];
+  if (a === b) return true;
+  if (Array.isArray(a) && Array.isArray(b))
+    return a.length === b.length && a.findIndex((item, at) => !isEqual(item, b[at])) < 0;
+  if (!isPlain(a) || !isPlain(b)) return false;
+  const keys = Object.keys(a);
+  return (
+    keys.length === Object.keys(b).length &&
+    keys.every((key) => Object.hasOwn(b, key) && isEqual(a[key], b[key]))
+  );
+}
+
+/** Returns where the common start of two sequences ends, and where their common end starts in each. */
+function differingRange(a: ArrayLike<unknown>, b: ArrayLike<unknown>): [number, number, number] {
+  let [from, aEnd, bEnd] = [0, a.length, b.length];
+  const isSame = (i: number, j: number): boolean => a[i] === b[j] || isEqual(a[i], b[j]);
+  while (from < aEnd && from < bEnd && isSame(from, from)) from++;
+  for (; from < aEnd && from < bEnd && isSame(aEnd - 1, bEnd - 1); bEnd--) aEnd--;
+  return [from, aEnd, bEnd];
+}
+
+/** Compares two arrays whose items may have shifted. */
+function diffItems(a: readonly unknown[], b: readonly unknown[], path: readonly Key[]): Change[] {
+  const [from, aEnd, bEnd] = differingRange(a, b);
+  const changes: Change[] = [];
+  let [i, j] = [from, from];
+  const splice = (deleted: number, inserted: number): void => {
+    const items = b.slice(j, j + inserted);
+    changes.push(i === a.length ? [path, '+', items] : [path, '~', [j, deleted, items]]);
+    [i, j] = [i + deleted, j + inserted];
+  };
+  const matches = (deleted: number, inserted: number): boolean =>
+    i + deleted < aEnd && j + inserted < bEnd && isEqual(a[i + deleted], b[j + inserted]);
+
+  while (i < aEnd && j < bEnd) {
+    let shift = matches(0, 0) || matches(1, 1) ? Infinity : 1;
+    while (shift <= SHIFT_MAX && !matches(shift, 0) && !matches(0, shift)) shift++;
+    if (shift > SHIFT_MAX) {
+      if (a[i] !== b[j]) for (const one of diff(a[i], b[j], true, [...path, j])) changes.push(one);
+      [i, j] = [i + 1, j + 1];
+    } else if (matches(shift, 0)) splice(shift, 0);
+    else splice(0, shift);
+    if (changes.length > 4 + a.length / 2) return [[path, '=', b]];
+  }
+  if (i < aEnd || j < bEnd) splice(aEnd - i, bEnd - j);
+  return changes;
+}
+
+/**
+ * Returns the changes that turn the JSON of `before` into the JSON of `after`. A client of release
+ * 0.4.0 cannot splice.
+ */
+export function diff(
+  before: unknown,
+  after: unknown,
+  maySplice = false,
+  path: readonly Key[] = [],
+): Change[] {
   const [a, b] = [visible(before), visible(after)];
   if (Object.is(a, b)) return [];
   if (b === undefined) return [typeof path.at(-1) === 'number' ? [path, '=', null] : [path, '-']];
   if (typeof a === 'string' && typeof b === 'string' && b.startsWith(a))
     return [[path, '+', b.slice(a.length)]];
+  if (maySplice && typeof a === 'string' && typeof b === 'string') {
+    const [from, aEnd, bEnd] = differingRange(a, b);
+    if (b.length - (bEnd - from) >= 4 * SPLICED_MIN)
+      return [[path, '~', [from, aEnd - from, b.slice(from, bEnd)]]];
+  }
+  if (maySplice && Array.isArray(a) && Array.isArray(b) && a.length >= SPLICED_MIN)
+    return diffItems(a, b, path);
+
   const changes: Change[] = [];
   const compare = (key: Key, from: unknown, to: unknown): void => {
-    if (from !== to) for (const one of diff(from, to, [...path, key])) changes.push(one);
+    if (from !== to) for (const one of diff(from, to, maySplice, [...path, key])) changes.push(one);
   };
   if (Array.isArray(a) && Array.isArray(b) && b.length >= a.length) {
     for (let at = 0; at < a.length; at++) {
@@ -67,7 +140,8 @@ const hasItems = (list: readonly unknown[], items: readonly unknown[]): boolean 
  * from scratch, so without this, `diff` would compare the whole state again for every client.
  */
 export function reusing(before: unknown, after: unknown): unknown {
-  if (before === after) return after;
+  // Later commits share the frozen items of a stored part.
+  if (before === after || Object.isFrozen(after)) return after;
   if (Array.isArray(before) && Array.isArray(after)) {
     const items = after.map((item, at) => reusing(before[at], item));
     return hasItems(before, items) ? before : items;
@@ -84,7 +158,12 @@ export function reusing(before: unknown, after: unknown): unknown {
 export function apply(value: unknown, change: Change, depth = 0): unknown {
   const [path, how, given] = change;
   const key = path[depth];
-  if (key === undefined) return how === '+' ? (value as unknown[]).concat(given) : given;
+  const sequence = value as unknown[];
+  if (key === undefined && how === '~') {
+    const [at, deleted, inserted] = given as Splice;
+    return sequence.slice(0, at).concat(inserted, sequence.slice(at + deleted));
+  }
+  if (key === undefined) return how === '+' ? sequence.concat(given) : given;
   const inner = apply(own(value, key), change, depth + 1);
   if (Array.isArray(value)) return value.with(key as number, inner);
   const copy = { ...(value as Fields), [key]: inner };

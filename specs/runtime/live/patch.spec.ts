@@ -32,6 +32,37 @@ describe('diff', () => {
     fc.assert(property, { numRuns: 2000 });
   });
 
+  it('splices long arrays and strings correctly', () => {
+    const items = fc.array(fc.oneof(fc.nat(9), value), { minLength: 6, maxLength: 20 });
+    const edits = fc.array(fc.tuple(fc.nat(20), fc.nat(3), fc.array(value, { maxLength: 3 })), {
+      maxLength: 3,
+    });
+    const property = fc.property(items, edits, (a, splices) => {
+      const b = splices.reduce(
+        (list, [at, count, added]) => list.toSpliced(at, count, ...added),
+        a,
+      );
+      const [before, after] = [a, b].map((list) => ({ list, text: JSON.stringify(list) }));
+      const changes = sent(diff(before, after, true));
+      expect(changes.reduce((all, one) => apply(all, one), sent(before))).toEqual(sent(after));
+    });
+    fc.assert(property, { numRuns: 500 });
+  });
+
+  it('sends only an insertion or a deletion, if the client can splice', () => {
+    const list = () => Array.from({ length: 200 }, (_, id) => ({ id }));
+    const text = 'a'.repeat(99);
+    const after = { list: [...list().slice(1), 7], cut: list().toSpliced(5, 99), text: `b${text}` };
+    const before = { list: list(), cut: list(), text };
+    expect(diff(before, after, true)).toEqual([
+      [['list'], '~', [0, 1, []]],
+      [['list'], '+', [7]],
+      [['cut'], '~', [5, 99, []]],
+      [['text'], '~', [0, 0, 'b']],
+    ]);
+    expect(diff(before, after).map(([, how]) => how)).not.toContain('~');
+  });
+
   it('sends only what was added to a string or an array', () => {
     expect(diff({ text: 'ab', list: [{ n: 1 }] }, { text: 'abc', list: [{ n: 1 }, 2] })).toEqual([
       [['text'], '+', 'c'],
