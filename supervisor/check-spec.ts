@@ -224,6 +224,8 @@ function checkResume(path: string, { resume, placement, logic }: ChildSpec): voi
     throw invalid(path, 'resume.remember', remember, 'true or false');
   if (resume.parts !== undefined && typeof resume.parts !== 'boolean')
     throw invalid(path, 'resume.parts', resume.parts, 'true or false');
+  if (resume.parts && placement === 'thread')
+    throw invalid(path, 'resume.parts', true, 'false in a thread, whose state is copied whole');
   if (resume.errors !== undefined && !areErrorClasses(resume.errors))
     throw invalid(path, 'resume.errors', resume.errors, ERROR_CLASSES_WANTED);
   if (resume.onMisfit !== 'hold')

@@ -119,10 +119,10 @@ export function clusterStoreSuite(open) {
       await commit(1, { ...whole, split: { ...whole.split, parts } });
       const damaged = await load(1);
       expect(damaged.isIntact).toBe(false);
-      expect(JSON.parse(damaged.record).damagedParts).toEqual({
-        [missing.id]: null,
-        [corrupt.id]: '"broken"',
-      });
+      expect(listIn(damaged).slice(0, 2)).toEqual([
+        `<<missing part ${missing.id}>>`,
+        `<<corrupt part ${corrupt.id}: "broken">>`,
+      ]);
       // A reader that has the parts does not read them again.
       expect((await load(1, { split: whole.split })).record).toBe(whole.record);
 

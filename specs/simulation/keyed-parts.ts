@@ -111,7 +111,7 @@ export async function runPartsSeed(seed, plant) {
     const kept = rows(`SELECT record FROM mesh_quarantine WHERE path = '${VICTIM}'`);
     const texts = JSON.parse(damaged).filter(({ id, text }) => text && !id.endsWith('x'));
     const isKept = ({ text }) =>
-      [text, JSON.stringify(text)].some((one) => kept[0]?.record.includes(one));
+      [text, JSON.stringify(text).slice(1, -1)].some((one) => kept[0]?.record.includes(one));
     if (!texts.every(isKept)) violations.add(`the quarantine lacks a part of ${VICTIM}`);
   } else if (!isSuspended || JSON.stringify(partsOf(VICTIM)) !== damaged)
     violations.add(`${VICTIM} is not suspended with its parts`);

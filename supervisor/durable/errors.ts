@@ -130,5 +130,5 @@ export const isStateIncompatible = (reason: ExitReason): boolean =>
 
 export const largeRecordHint = ({ parts }: { readonly parts?: boolean }): string =>
   parts
-    ? '`resume.parts` needs a built-in journal, and cannot split delayed events, outputs, or items that contain a Map, a Set, an error or an actor. Keep bulk data in plain items of the context.'
+    ? '`resume.parts` needs a built-in journal, and cannot split delayed events, outputs, or items that contain an error or an actor. Keep bulk data in plain items of the context.'
     : "Set `resume: { from: 'snapshot', parts: true }` to write only what changes, or store bulk data elsewhere.";

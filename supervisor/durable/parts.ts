@@ -61,6 +61,34 @@ export function joinRuns(record: string, textOf: (id: string, type: RunType) => 
   return whole + record.slice(end);
 }
 
+const GAP = /<<(?:missing|corrupt) part [\w-]{16}/;
+const GAPS_NAMED_MAX = 5;
+
+/** Returns the text that marks a lost part in a damaged record. It keeps what is left of the part. */
+export function gapOf(id: string, type: RunType, text: string | undefined): string {
+  const gap = JSON.stringify(
+    text === undefined ? `<<missing part ${id}>>` : `<<corrupt part ${id}: ${text}>>`,
+  );
+  const forms = {
+    items: gap,
+    entries: `[null,${gap}]`,
+    fields: `"part ${id}":${gap}`,
+    text: gap.slice(1, -1),
+  };
+  return forms[type];
+}
+
+function* gapsIn(value: unknown, path: string): Generator<string> {
+  if (typeof value === 'string' && GAP.test(value)) yield path;
+  if (typeof value !== 'object' || value === null) return;
+  for (const [key, inner] of Object.entries(value))
+    yield* gapsIn(inner, Array.isArray(value) ? `${path}[${key}]` : `${path}.${key}`);
+}
+
+/** Names the locations of the first gaps in a stored snapshot, or returns an empty string. */
+export const describeGaps = (snapshot: unknown): string =>
+  [...gapsIn(snapshot, 'snapshot').take(GAPS_NAMED_MAX)].join(', ');
+
 /** Returns what a commit must write and delete to get from the `stored` parts to these. */
 export function partChanges(stored = NO_PARTS, parts = NO_PARTS) {
   const added: Part[] = [];

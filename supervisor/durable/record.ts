@@ -6,6 +6,7 @@
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { journalError } from './errors.ts';
 import type { Journal } from './journal.ts';
+import { describeGaps } from './parts.ts';
 import { fromPlainJson, storedJsonOf } from './plain-json.ts';
 
 /** The format that this program writes. */
@@ -139,6 +140,15 @@ export const damaged = (path: string, found: string, cause?: unknown): CodedErro
     cause,
     details: { path, found },
   });
+
+/** The error for a record that the journal has found to be corrupt. */
+export function corrupt(path: string, text: string | null): CodedError {
+  const gaps = describeGaps(fieldsIn(text).snapshot);
+  return damaged(
+    path,
+    gaps ? `a part is missing or corrupt at ${gaps}` : 'its checksum does not match',
+  );
+}
 
 const newer = (path: string, found: string, known: string): CodedError =>
   journalError(

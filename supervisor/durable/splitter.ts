@@ -44,8 +44,9 @@ interface KnownPart extends Part, Contents {
   readonly type: RunType;
   /** Whether it is too short to stay as it is if it gets a new neighbour. */
   readonly isOpen: boolean;
-  /** Freezing does not protect a `Date`. */
-  readonly dates: readonly (readonly [Date, number])[];
+  /** The values that can still change in place, such as dates, and the result of `traverse` for them. */
+  readonly mutable: readonly unknown[];
+  readonly trace: readonly unknown[];
 }
 
 const valuesOf = (entries: readonly Entry[]): unknown[] => entries.map(([, value]) => value);
@@ -70,10 +71,52 @@ function containerOf(value: unknown): Container | undefined {
   return { type: 'fields', keys, values, create: Object.fromEntries };
 }
 
-function freeze(value: unknown, dates: [Date, number][] = []): void {
-  if (value instanceof Date) dates.push([value, value.getTime()]);
+/** Returns the dates, maps and sets in the value, which freezing does not protect. */
+function freeze(value: unknown, mutable: object[] = []): object[] {
+  if (value instanceof Date || value instanceof Map || value instanceof Set) mutable.push(value);
   else if (typeof value === 'object' && value !== null)
-    for (const inner of Object.values(Object.freeze(value))) freeze(inner, dates);
+    for (const inner of Object.values(Object.freeze(value))) freeze(inner, mutable);
+  return mutable;
+}
+
+/** Visits everything that a change in place could alter. */
+function traverse(value: unknown, visit: (detail: unknown) => void): void {
+  visit(value);
+  if (typeof value !== 'object' || value === null) return;
+  if (value instanceof Date) visit(value.getTime());
+  else if (Array.isArray(value) || value instanceof Set)
+    for (const item of value) traverse(item, visit);
+  else if (value instanceof Map)
+    for (const entry of value) for (const side of entry) traverse(side, visit);
+  else
+    for (const key in value) {
+      visit(key);
+      traverse((value as Record<string, unknown>)[key], visit);
+    }
+  visit(traverse);
+}
+
+function isUnchanged({ mutable, trace }: KnownPart): boolean {
+  let [at, isSame] = [0, true];
+  if (mutable.length > 0)
+    traverse(mutable, (detail) => (isSame &&= Object.is(detail, trace[at++])));
+  return isSame;
+}
+
+/** Cuts where the text has its highest hash, so that the cuts after an insertion stay where they were. */
+function sliceEnd(text: string, from: number): number {
+  const last = from + 1.5 * PART_CHARS;
+  if (last >= text.length) return text.length;
+
+  let [end, hash, highest] = [last, 0, -Infinity];
+  for (let at = from; at < last; at++) {
+    // The shift leaves only the last 32 characters in the hash.
+    hash = ((hash << 1) + Math.imul(text.charCodeAt(at), 0x9e3779b1)) | 0;
+    if (hash <= highest || at < from + PART_CHARS / 2) continue;
+    highest = hash;
+    end = at;
+  }
+  return end;
 }
 
 function runOf(type: RunType, ids: readonly string[]): Verbatim {
@@ -84,6 +127,7 @@ function runOf(type: RunType, ids: readonly string[]): Verbatim {
 /** Remembers the parts of one actor's last record. */
 export class Splitter {
   readonly #idOf: (text: string) => string;
+  readonly #freezes: boolean;
   /** Stays the same object while the parts are unchanged. */
   #parts = NO_PARTS;
   /** By their first key or item. */
@@ -93,7 +137,9 @@ export class Splitter {
   /** Cleared by `#charsOf` if a value cannot be in a part. */
   #fits = true;
 
-  constructor(idOf: (text: string) => string) {
+  /** Without `freezes`, each step compares all items with their earlier contents. */
+  constructor(idOf: (text: string) => string, freezes: boolean) {
+    this.#freezes = freezes;
     this.#idOf = idOf;
   }
 
@@ -133,17 +179,19 @@ export class Splitter {
 
   #prepareText(text: string): Verbatim {
     const ids: string[] = [];
-    for (let at = 0; at < text.length; at += PART_CHARS) {
-      const slice = text.slice(at, at + PART_CHARS);
-      let part = this.#known
-        .get(slice.slice(0, SLICE_KEY_CHARS))
-        ?.find(({ type, values }) => type === 'text' && values[0] === slice);
+    for (let at = 0; at < text.length;) {
+      let part = this.#known.get(text.slice(at, at + SLICE_KEY_CHARS))?.find((known) => {
+        const slice = known.type === 'text' && (known.values[0] as string);
+        return slice && slice === text.slice(at, known.isOpen ? undefined : at + slice.length);
+      });
       if (!part) {
-        const json = JSON.stringify(slice);
+        const end = sliceEnd(text, at);
+        const json = JSON.stringify(text.slice(at, end));
         // A slice would keep this version of the whole string in memory.
-        const values = [JSON.parse(json)];
-        part = this.#partOf(json.slice(1, -1), 'text', { keys: undefined, values }, false);
+        const contents = { keys: undefined, values: [JSON.parse(json)] };
+        part = this.#partOf(json.slice(1, -1), 'text', contents, end === text.length);
       }
+      at += (part.values[0] as string).length;
       this.#used.push(part);
       ids.push(part.id);
     }
@@ -216,7 +264,7 @@ export class Splitter {
       for (let n = 0; n < count; n++)
         if (!Object.is(part.values[n], values[at + n]) || part.keys?.[n] !== keys?.[at + n])
           return false;
-      return part.dates.every(([date, ms]) => Object.is(date.getTime(), ms));
+      return isUnchanged(part);
     });
   }
 
@@ -231,9 +279,10 @@ export class Splitter {
   }
 
   #partOf(text: string, type: RunType, { keys, values }: Contents, isOpen: boolean): KnownPart {
-    const dates: [Date, number][] = [];
-    for (const value of values) freeze(value, dates);
-    return { id: this.#idOf(text), text, type, keys, values, isOpen, dates };
+    const mutable = this.#freezes ? values.flatMap((value) => freeze(value)) : values;
+    const trace: unknown[] = [];
+    traverse(mutable, (detail) => trace.push(detail));
+    return { id: this.#idOf(text), text, type, keys, values, isOpen, mutable, trace };
   }
 
   /** Estimates the length of the JSON, and stops above `max`. */
@@ -255,13 +304,10 @@ export class Splitter {
         chars += key.length + 3 + this.#charsOf(value[key], max - chars, depth + 1);
         if (chars > max) break;
       }
-    } else {
-      // Nothing else can be frozen.
-      this.#fits = false;
-      if (prototype === Map.prototype || prototype === Set.prototype)
-        for (const item of value as Set<unknown>)
-          if ((chars += this.#charsOf(item, max - chars, depth + 1)) > max) break;
-    }
+    } else if (prototype === Map.prototype || prototype === Set.prototype) {
+      for (const item of value as Set<unknown>)
+        if ((chars += this.#charsOf(item, max - chars, depth + 1)) > max) break;
+    } else this.#fits = false;
     return chars;
   }
 }

@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto';
 import {
   NO_PARTS,
+  gapOf,
   inFormatOne,
   joinRuns,
   type Part,
@@ -13,14 +14,19 @@ import type { Database } from '../sqlite/database.ts';
 /** The ID is also the checksum. Senders choose the content, so they must not find a collision. */
 const idOf = (text: string): string => hash('sha256', text, 'base64url').slice(0, 16);
 
-export const createSplitter = (): Splitter => new Splitter(idOf);
+/** Outside strict mode, which CommonJS files and bundles may lack, an assignment to a frozen item is silently lost. */
+const isStrict = (): boolean =>
+  !Reflect.get(process, 'mainModule') && Reflect.apply(receiverOf, undefined, []) === undefined;
 
-/** These keep the rest of a damaged record readable. */
-const FILLERS = { items: 'null', entries: '[null,null]', fields: '"":null', text: '' };
+function receiverOf(this: unknown): unknown {
+  return this;
+}
+
+export const createSplitter = (): Splitter => new Splitter(idOf, isStrict());
 
 /**
  * Returns the whole record. `known` are verified parts that need not be among the `rows`. A damaged
- * record lists its corrupt and missing parts in `damagedParts`, so that a quarantine keeps them.
+ * record has a gap in the place of each corrupt or missing part.
  */
 export function joinParts(
   head: string,
@@ -28,18 +34,15 @@ export function joinParts(
   known = NO_PARTS,
 ): { record: string; split: Split; isWhole: boolean } {
   const parts = new Map(Array.from(rows, ({ id, text }) => [id, { id, text }]));
-  const damaged = new Map<string, string | null>();
-  let record = joinRuns(inFormatOne(head), (id, type) => {
+  let isWhole = true;
+  const record = joinRuns(inFormatOne(head), (id, type) => {
     const part = known.get(id) ?? parts.get(id);
     if (part) parts.set(id, part);
     if (part && (known.has(id) || idOf(part.text) === id)) return part.text;
-    damaged.set(id, part?.text ?? null);
-    return FILLERS[type];
+    isWhole = false;
+    return gapOf(id, type, part?.text);
   });
-
-  if (damaged.size > 0)
-    record = `${record.slice(0, -1)},"damagedParts":${JSON.stringify(Object.fromEntries(damaged))}}`;
-  return { record, split: { head, parts }, isWhole: damaged.size === 0 };
+  return { record, split: { head, parts }, isWhole };
 }
 
 type Reader = Pick<Database, 'statement'>;

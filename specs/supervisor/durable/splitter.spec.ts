@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { assign, createMachine, fromPromise, setup } from 'xstate';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
 import { openJournal } from '../../../runtime/index.ts';
@@ -25,6 +25,7 @@ const messages = () =>
     id,
     text: `${id} intact`.padEnd(200),
     at: new Date(0),
+    likes: new Set(),
   }));
 /** Each event names a function that returns the changed fields of the context. */
 const chatOf = (changes = {}) =>
@@ -105,12 +106,24 @@ describe.each(KINDS)('resume.parts of a $kind actor', ({ kind, path, table }) =>
     expect(children.answer.getSnapshot().input).toEqual(context.list);
   });
 
-  it('names the option if an item is changed in place, and notices a changed date or array', async () => {
+  it('writes one part for an insertion into a long string', async () => {
+    using journal = journalInMemory();
+    const draft = Array.from({ length: 20_000 }, (_, at) => at * at).join(' ');
+    const spec = specOf(chatOf({ fill: () => ({ draft }), type: () => ({ draft: `x${draft}` }) }));
+    await run(journal, spec, { type: 'change', name: 'fill' });
+    const before = new Set(partsIn(journal));
+    await run(journal, spec, { type: 'change', name: 'type' });
+    expect(new Set(partsIn(journal)).difference(before).size).toBe(1);
+    expect((await run(journal, spec)).context.draft).toBe(`x${draft}`);
+  });
+
+  it('names the option if an item is changed in place, and notices a changed date, set or array', async () => {
     using journal = journalInMemory();
     const spec = specOf(
       chatOf({
         assign: ({ list }) => void (list[0].id = 7),
-        mutate: ({ list }) => void (list[0].at.setTime(5), list.push('last')),
+        mutate: ({ list }) =>
+          void (list[0].at.setTime(5), list[99].likes.add(1), list.push('last')),
       }),
     );
     await run(journal, spec, 'token', { type: 'change', name: 'mutate' });
@@ -122,7 +135,19 @@ describe.each(KINDS)('resume.parts of a $kind actor', ({ kind, path, table }) =>
     await tree.advance(60_000);
     expect(JSON.stringify(tree.reports)).toContain('resume.parts');
     const { list } = (await tree.read(path)).context;
+    expect(list[99].likes).toEqual(new Set([1]));
     expect([list[0].id, list[0].at, list.at(-1)]).toEqual([0, new Date(5), 'last']);
+  });
+
+  it('stores a change in place in a CommonJS program, where freezing would hide it', async () => {
+    process.mainModule = {};
+    onTestFinished(() => void delete process.mainModule);
+    using journal = journalInMemory();
+    const mutate = ({ list }) => void ((list[0].id = 7), (list[99].done = 1), delete list[200].at);
+    const spec = specOf(chatOf({ mutate }));
+    await run(journal, spec, 'token', { type: 'change', name: 'mutate' });
+    const { list } = (await run(journal, spec)).context;
+    expect([list[0].id, list[99].done, list[200].at]).toEqual([7, 1, undefined]);
   });
 
   it('reports the location of a value that cannot be stored', async () => {
@@ -160,6 +185,7 @@ describe.each(KINDS)('resume.parts of a $kind actor', ({ kind, path, table }) =>
       await tree.settle();
       const reports = tree.reports.filter((report) => report.path === path);
       expect(JSON.stringify(reports)).toContain('MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED');
+      expect(JSON.stringify(reports)).toContain('snapshot.context.list[');
       expect([headIn(journal), partsIn(journal)]).toEqual(before);
     },
   );
@@ -214,6 +240,29 @@ describe('resume.parts beside other features', () => {
     expect(await tree.cluster.events('shop/order/1')).toHaveLength(4);
     const { snapshot } = await tree.cluster.get('shop/order/1');
     expect(snapshot.children.answer.snapshot.input).toHaveLength(500);
+  });
+
+  it('refuses a repair that still has the marker of a lost part', async () => {
+    using journal = journalInMemory();
+    const spec = shopOf({ logic: chatOf(), keyed: { sleepAfterMs: 0 }, child: { resume: PARTS } });
+    await using tree = await startTestTree(spec, { journal });
+    await tree.sendDurably('shop/order/1', { type: 'token' });
+    await tree.advance(1000);
+    databaseOf(journal).exec('DELETE FROM mesh_part WHERE rowid = 1');
+
+    const { rev, snapshot } = await tree.cluster.get('shop/order/1');
+    await expect(tree.cluster.repair('shop/order/1', { rev, snapshot })).rejects.toThrow('list[0]');
+    snapshot.context.list.shift();
+    await tree.cluster.repair('shop/order/1', { rev, snapshot });
+    expect((await tree.read('shop/order/1')).context.list.at(-1).id).toBe(499);
+  });
+
+  it('is refused in a thread', async () => {
+    const spec = { id: 'one', logic: chatOf(), placement: 'thread', resume: PARTS };
+    await expect(startTestTree(shopOf({ others: [spec] }))).rejects.toMatchObject({
+      code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+      message: expect.stringContaining('resume.parts'),
+    });
   });
 
   it('writes whole records while a process of 0.4.0 runs actors', async () => {

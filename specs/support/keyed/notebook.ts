@@ -42,6 +42,7 @@ function edited(data, seed) {
     () => ({ map: new Map([...map, ...many(() => [pick([key(), below(9)]), item()])]) }),
     () => ({ set: new Set([...set, ...many(() => text(200))].slice(-80)) }),
     () => ({ story: (story + text(pick([5, 5000]))).slice(-30_000) }),
+    () => ({ story: story.slice(0, 99 * at) + text(9) + story.slice(99 * at + 9) }),
     () => ({ copy: pick([list, story, { nested: [list] }, null]) }),
   ];
   return { ...data, ...pick(edits)() };

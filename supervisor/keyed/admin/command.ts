@@ -2,6 +2,7 @@
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { fitRepair } from '../../durable/releases/fit-record.ts';
 import { RECORD_CHARS_MAX } from '../../durable/journal.ts';
+import { describeGaps } from '../../durable/parts.ts';
 import { toPlainJson } from '../../durable/plain-json.ts';
 import { readRecord } from '../../durable/record.ts';
 import { REPAIRED, salvage } from '../../durable/repair.ts';
@@ -93,6 +94,8 @@ function repaired(
   nowMs: number,
 ): string {
   if (rev !== expected) throw new Error(`its current revision is ${rev}, not ${expected}`);
+  const gaps = describeGaps(snapshot);
+  if (gaps) throw new Error(`the marker of a lost part must be replaced or removed at ${gaps}`);
   const text = isDamaged ? salvaged(kind, saved ?? null, snapshot) : saved;
   if (!text) throw new Error('it has no saved snapshot');
   const stored = readRecord(path, text, kind.tag);
