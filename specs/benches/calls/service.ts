@@ -23,7 +23,11 @@ const transcript = (): Message[] =>
   Array.from({ length: 4000 }, (_, id) => ({ id, text: crypto.randomUUID().repeat(6), total: 0 }));
 const totalOf = (messages: Message[]): number => messages.at(-1)?.total ?? 0;
 const added = (messages: Message[], amount: number): Message[] =>
-  messages.with(-1, { id: messages.length, text: '', total: totalOf(messages) + amount });
+  messages.with(messages.length - 1, {
+    id: messages.length,
+    text: '',
+    total: totalOf(messages) + amount,
+  });
 
 function serve(add: Add): void {
   createServer({ keepAliveTimeout: 0 }, (request, response) => {
