@@ -108,7 +108,7 @@ export class ForcedSearch {
       ![true, false].every((isTrue) => this.#selection.hasVerdict(option, isTrue, true));
     if (
       wanted.forced.length === 0 &&
-      (hasStandIn(step) || choices.some(({ options }) => options.some(isUndecided)))
+      (!state || hasStandIn(step) || choices.some(({ options }) => options.some(isUndecided)))
     )
       this.#vary(loose);
     for (const choice of choices) this.#overrule(step, choice);

@@ -29,6 +29,9 @@ async function write(machine, options?) {
   return readFileSync(file, 'utf8');
 }
 
+const SIZES = { small: { width: 1 } };
+const DEFAULT_SIZE = 'small';
+
 class Locked extends Error {}
 const login = ({
   limit = 2,
@@ -273,6 +276,14 @@ describe('modelTests with a behaviour file', () => {
     const why = (options?) => modelTests(login(), options).whyUncovered['locked: unlock'];
     expect(why({ snapshot: { file } })).toContain('forced step');
     expect(why()).not.toContain('forced step');
+  });
+
+  it('starts a machine whose input works only if a field is left out', async () => {
+    const machine = createMachine({
+      context: ({ input }) => ({ id: input.id, width: SIZES[input.size ?? DEFAULT_SIZE].width }),
+      on: { go: {} },
+    });
+    expect(await write(machine)).toContain('start with <input> where { "input.size": null }');
   });
 
   it('writes no file for a machine that cannot start', async () => {
