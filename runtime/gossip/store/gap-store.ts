@@ -162,7 +162,7 @@ function applyFill(db: GroupDatabase, fill: GapFill, changes: KeyChanges, nowMs:
   const author = currentId(db, fill.peer_id);
   const formerIds = changes.map(({ formerId }) => formerId);
   // A key has one successor. Whoever claims to be another may have stolen it.
-  if (formerIds.some((id) => ![id, author].includes(currentId(db, id)))) return;
+  if (formerIds.some((id) => ![...formerIds, author].includes(currentId(db, id)))) return;
 
   if (author === fill.peer_id && followKeyChanges(db, author, changes, nowMs))
     for (const id of fill.vouched)

@@ -198,6 +198,19 @@ describe('a key change', { tags: ['slow'] }, () => {
     expect(at.read()).toBe('a0 b0');
   });
 
+  it('does not end a block, even if the reader learns of two rotations one by one', async () => {
+    await using at = await pair();
+    const { ann, bob, run } = at;
+    await bob.api.setRule({ who: 'ann', rule: 'blocked' });
+    for (const text of 'ab') {
+      await ann.rotateKey();
+      await at.send(text);
+      await run([ann, bob]);
+    }
+    expect(await bob.api.peers()).toMatchObject([{ peerId: ann.own.peerId, rule: 'blocked' }]);
+    expect([bob.read, await bob.store.gaps(at.clock.now())]).toEqual([[], []]);
+  });
+
   it('enters the feed after the messages before it, even if it overtakes them', async () => {
     await using at = await pair();
     const { ann, bob, run } = at;
