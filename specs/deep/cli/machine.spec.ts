@@ -97,6 +97,14 @@ describe('mesh machine graph', () => {
     expect(run.stderr).toContain('offline');
   });
 
+  it('does not advise a project without a module type to add one', async () => {
+    using dir = scratch();
+    writeFileSync(dir.file('package.json'), '{}');
+    writeFileSync(dir.file('door.ts'), MODULE);
+    const run = await mesh(['machine', 'graph', 'door.ts'], { cwd: dir.path });
+    expect([run.exitCode, run.stderr]).toEqual([0, '']);
+  });
+
   it('reports a syntax error in the original source file', async () => {
     using dir = scratch();
     writeFileSync(dir.file('open.mjs'), 'export function open() {\n');
