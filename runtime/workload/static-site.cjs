@@ -7,7 +7,7 @@
 
 const { createHash } = require('node:crypto');
 const { createReadStream, readFileSync, readdirSync, realpathSync } = require('node:fs');
-const { realpath, stat } = require('node:fs/promises');
+const { readFile, realpath, stat } = require('node:fs/promises');
 const { createServer } = require('node:http');
 const { extname, join, posix, sep } = require('node:path');
 const { pipeline } = require('node:stream/promises');
@@ -73,13 +73,17 @@ const root = realpathSync(process.argv[2]);
  */
 const hasIndexFallback = process.argv.includes('--index-fallback');
 
+/** Whether the file is a manifest with password hashes, which no visitor may read. */
+const hasPasswords = async (path) =>
+  /\/mesh\.(json|toml)$/.test(path) && (await readFile(path, 'utf8')).includes('basicAuth');
+
 /** Returns the first of these files that exists. Files outside the folder are ignored. */
 async function find(...paths) {
   for (const path of paths)
     try {
       const real = await realpath(join(root, path));
       const facts = await stat(real);
-      if (real.startsWith(root + sep) && facts.isFile())
+      if (real.startsWith(root + sep) && facts.isFile() && !(await hasPasswords(real)))
         return { path: real, size: facts.size, type: typeOf(path) };
     } catch {
       // The file is missing or unreadable.

@@ -71,6 +71,17 @@ describe('the static file server', () => {
     expect((await pages.ask('/old.htm'))['content-type']).toBe('text/html; charset=utf-8');
   });
 
+  it('hides a manifest that has password hashes', async () => {
+    using pages = await site({
+      'mesh.json': '{ "edge": { "basicAuth": ["ada:$2y$05$hash"] } }',
+      'models/mesh.json': '{ "vertices": [] }',
+    });
+
+    expect(await pages.short('/mesh.json')).toBe('404 Not found');
+    expect(await pages.short('/models/../%6desh.json')).toBe('404 Not found');
+    expect(await pages.short('/models/mesh.json')).toBe('200 { "vertices": [] }');
+  });
+
   it('resolves paths as an earlier release did for the sites that it deployed', async () => {
     const files = {
       'index.html': 'home',
