@@ -257,6 +257,22 @@ describe('resume.parts beside other features', () => {
     expect((await tree.read('shop/order/1')).context.list.at(-1).id).toBe(499);
   });
 
+  it('keeps the parts of a durable actor through a compaction and a quarantine', async () => {
+    using journal = journalInMemory();
+    await (await startTestTree(specOf(chatOf()), { journal })).stop();
+    const { record } = journal.load('shop/one');
+    for (let at = 0; at < 20; at++)
+      journal.commit([{ path: 'other', record: ' '.repeat(2 ** 20), ids: [] }]);
+    const stored = rowsOf(journal, `SELECT seq, record FROM journal WHERE path = 'shop/one'`);
+    expect(stored).toMatchObject([{ record: expect.stringContaining('"format":2') }]);
+    expect(stored[0].seq).toBeGreaterThan(16);
+
+    journal.quarantine('shop/one', 'X', 0);
+    expect(rowsOf(journal, 'SELECT id FROM part')).toEqual([]);
+    journal.restore('shop/one', 0);
+    expect(journal.load('shop/one')).toMatchObject({ record, isSound: true });
+  });
+
   it('is refused in a thread', async () => {
     const spec = { id: 'one', logic: chatOf(), placement: 'thread', resume: PARTS };
     await expect(startTestTree(shopOf({ others: [spec] }))).rejects.toMatchObject({
