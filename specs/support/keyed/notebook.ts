@@ -55,7 +55,7 @@ const START = {
 };
 
 /** Whether the data, including the order of its keys, is the result of the edits. */
-export function isConsistent({ data, edits }) {
+function isConsistent({ data, edits }) {
   const expected = edits.reduce(edited, START);
   const orderOf = ({ byKey, map, set }) => [Object.keys(byKey), [...map.keys()], [...set]];
   return isDeepStrictEqual([data, orderOf(data)], [expected, orderOf(expected)]);
