@@ -98,7 +98,7 @@ export class Audience {
     const watcher: Watcher = {
       user,
       endsMs,
-      maySplice: headers.get('accept')?.includes(';splice=1') ?? false,
+      maySplice: headers.has('mesh-splice'),
       stream: undefined,
       sent: undefined,
       hasUnread: false,

@@ -1,7 +1,7 @@
 /** Keeps one ref up to date. A poll is a stream that ends after its first frame. */
 import type { Frame, Refusal } from './live.types.ts';
 import { apply, reusing } from './patch.ts';
-import { budgetFor, isHidden, type Follower } from './stream-budget.ts';
+import { budgetFor, isCrossOrigin, isHidden, type Follower } from './stream-budget.ts';
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
@@ -138,11 +138,13 @@ export class Feed implements Follower {
   async #read(attempt: AbortController, pollMs: number): Promise<Outcome> {
     const { signal } = attempt;
     // Parameters of `Accept` leave the URL as it is, and need no CORS preflight.
-    const poll = pollMs
-      ? `;poll=${pollMs};rev=${this.#rev};seen=${this.#digest || 0}`
-      : ';splice=1';
+    const poll = pollMs ? `;poll=${pollMs};rev=${this.#rev};seen=${this.#digest || 0}` : '';
+    const headers: Record<string, string> = { accept: EVENT_STREAM + poll };
+    // Middleware may recognize a stream by its exact `Accept`, and another origin may refuse a new header.
+    if (!isCrossOrigin(this.#url)) headers['mesh-splice'] = '1';
+
     const priority = pollMs > POLL_MS ? 'low' : 'auto';
-    const init = { headers: { accept: EVENT_STREAM + poll }, cache: 'no-store', priority, signal };
+    const init = { headers, cache: 'no-store', priority, signal };
     const response = await this.#fetch.call(undefined, this.#url, init as RequestInit);
 
     if (isTemporary(response.status)) return 'broken';

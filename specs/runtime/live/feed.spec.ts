@@ -223,3 +223,17 @@ describe('a refusal', () => {
     expect(await failed).toMatchObject({ code: 'MESH_ERR_LIVE_OUTCOME_UNKNOWN', status: 403 });
   });
 });
+
+describe('the request for a stream', () => {
+  it.each([
+    ['http://feed.test', { accept: 'text/event-stream', 'mesh-splice': '1' }],
+    ['http://other.test', { accept: 'text/event-stream' }],
+  ])('from a page of %s has the headers %j', async (origin, headers) => {
+    vi.stubGlobal('location', { origin });
+    const server = quietServer();
+    server.get = vi.fn();
+
+    await server.follow();
+    expect(server.get.mock.lastCall[0].headers).toEqual(headers);
+  });
+});
