@@ -108,6 +108,8 @@ const EXEMPT = [
   'move',
   // These read no table that grows.
   'addTables postWith clearAttempts outdated listen unlisten isListening notify presence close',
+  // It runs no statement.
+  'createSplitter',
 ].flatMap((names) => names.split(' '));
 
 async function blocksAt(url, size) {
