@@ -88,6 +88,17 @@ export class Replies {
     this.#loop.stop();
   }
 
+  /** Deletes the delivered replies that no later commit will. Every look for messages would read them. */
+  async deleteDelivered(): Promise<void> {
+    const { store } = this.#scope;
+    while (this.#delivered.size > 0) {
+      const stored = await store.replies(this.#prefix);
+      const delivered = stored.filter(({ path }) => this.#delivered.delete(path));
+      if (delivered.length === 0) return;
+      await store.remove(delivered.map(({ seq }) => seq));
+    }
+  }
+
   /** Delivers the replies in one of this process's commits, and returns their addresses. */
   committed({ messages, deliveredReplies }: Changes): string[] {
     for (const path of deliveredReplies)
