@@ -148,7 +148,8 @@ describe('expose', () => {
     const bob = (await rooms.request('/1?user=bob')).body.getReader();
     await bob.read();
     await ann.send(add(1));
-    expect((await bob.read()).done).toBe(true);
+    // The actor's start may be committed on its own, which gives a frame without changes.
+    for (let text; (text = await readText(bob));) expect(text).toContain('"changes":[]');
     expect((await rooms.request('/1?user=bob')).status).toBe(503);
     expect(warn.mock.calls[0][0]).toContain('room/1');
     await until(() => ann.numbers().length === 1);
