@@ -1,7 +1,7 @@
 // Bundles the browser entry of `mycelium-actors` into one readable module that imports only XState.
 import { join } from 'node:path';
 import { build, type Plugin } from 'rolldown';
-import * as leftOut from '../runtime/browser/left-out.ts';
+import * as leftOut from '../runtime/library/browser/left-out.ts';
 
 const { unavailable: _, ...replacements } = leftOut;
 
@@ -19,7 +19,7 @@ const MODULES: Readonly<Record<string, string>> = {
 
 function forBrowsers(from: string): Plugin {
   const waiting = new Set(Object.keys(replacements));
-  const source = JSON.stringify(join(from, 'runtime/browser/left-out.js'));
+  const source = JSON.stringify(join(from, 'runtime/library/browser/left-out.js'));
   const exported = new RegExp(`^export (\\w+ (${[...waiting].join('|')}))\\b`, 'gm');
   return {
     name: 'for-browsers',
@@ -44,7 +44,7 @@ function forBrowsers(from: string): Plugin {
 export async function buildBrowser(from: string, file: string): Promise<void> {
   await build({
     cwd: from,
-    input: 'runtime/browser/index.js',
+    input: 'runtime/library/browser/index.js',
     external: ['xstate'],
     plugins: [forBrowsers(from)],
     treeshake: { moduleSideEffects: false },

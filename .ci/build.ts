@@ -85,7 +85,8 @@ function copyAssets(): void {
   for (const folder of FOLDERS)
     cpSync(join(ROOT, folder), join(out, folder), {
       recursive: true,
-      filter: (path) => !/\.(ts|tsx|md)$|\/inspector\/(ui|dist)$|\/mesh\.mjs$/.test(path),
+      filter: (path) =>
+        !/\.(ts|tsx|md)$|\/(inspector|dashboard)\/(ui|dist)$|\/mesh\.mjs$/.test(path),
     });
   cpSync(join(ROOT, 'docs'), join(out, 'docs'), { recursive: true });
   for (const name of DOCUMENTS)
@@ -124,7 +125,7 @@ function isCurrent(): boolean {
   const below = (folder: string): string[] =>
     readdirSync(join(ROOT, folder), { recursive: true, encoding: 'utf8' })
       .map((name) => join(folder, name))
-      .filter((path) => !/^runtime\/inspector(\/dist|$)/.test(path));
+      .filter((path) => !/^runtime\/library\/inspector(\/dist|$)/.test(path));
   const folders = [...FOLDERS, 'docs', '.ci'];
   const files = [...DOCUMENTS, 'package.json', 'package-lock.json', 'tsconfig.json'];
   return [...files, ...folders, ...folders.flatMap(below)].every(
@@ -155,8 +156,8 @@ clearOut();
 compile();
 rewriteUrls();
 copyAssets();
-await buildPage(join(out, 'runtime', 'inspector', 'dist'));
-await buildFeed(join(out, 'runtime', 'inspector', 'dist', 'feed'));
+await buildPage(join(out, 'runtime', 'library', 'inspector', 'dist'));
+await buildFeed(join(out, 'runtime', 'library', 'inspector', 'dist', 'feed'));
 writeManifest();
 writeShrinkwrap(out);
 if (!flags['package-only']) await buildActors(out, `${out}-actors`);

@@ -152,7 +152,7 @@ export async function bundleRelease(dist: string, out: string): Promise<string> 
     path.startsWith('lib/') ? [path.slice('lib/'.length)] : [],
   );
   const modules = paths.filter((path) =>
-    /^(?!node_modules\/|runtime\/inspector\/dist\/).*\.js$/.test(path),
+    /^(?!node_modules\/|runtime\/library\/inspector\/dist\/).*\.js$/.test(path),
   );
   const chunks = await bundleModules(lib, paths, modules);
   const code = chunks.map(({ fileName, code }) => ({ path: fileName, from: Buffer.from(code) }));

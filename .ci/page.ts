@@ -1,6 +1,6 @@
-// Builds the web UIs if their output is stale: the inspector from runtime/inspector/ui into
-// runtime/inspector/dist, and the feed from runtime/inspector/ui/feed into
-// runtime/inspector/dist/feed. The package ships them prebuilt. A clone builds each one on first
+// Builds the web UIs if their output is stale: the inspector from runtime/library/inspector/ui into
+// runtime/library/inspector/dist, and the feed from runtime/dashboard/ui/feed into
+// runtime/library/inspector/dist/feed. The package ships them prebuilt. A clone builds each one on first
 // use.
 import {
   existsSync,
@@ -14,17 +14,17 @@ import {
 import { join } from 'node:path';
 import { ROOT } from './manifest.ts';
 
-const sources = join(ROOT, 'runtime', 'inspector', 'ui');
+const sources = join(ROOT, 'runtime', 'library', 'inspector', 'ui');
 
 /** The default output folder, next to the code that serves the UI. */
-const PAGE = join(ROOT, 'runtime', 'inspector', 'dist');
+const PAGE = join(ROOT, 'runtime', 'library', 'inspector', 'dist');
 
 /** Checks the sources of both UIs, because they share styles, and the code that lays out their charts. */
 function isFresh(out: string): boolean {
   const page = join(out, 'index.html');
   if (!existsSync(page)) return false;
   const builtAt = statSync(page).mtimeMs;
-  return [sources, join(ROOT, 'runtime', 'charts')].every((folder) =>
+  return [sources, join(ROOT, 'runtime', 'library', 'charts')].every((folder) =>
     readdirSync(folder, { recursive: true, encoding: 'utf8' }).every(
       (name) => statSync(join(folder, name)).mtimeMs <= builtAt,
     ),
@@ -45,7 +45,8 @@ function moveIn(built: string, out: string): void {
 }
 
 /** Like `buildPage`, for the message feed. */
-export const buildFeed = (out = join(PAGE, 'feed')) => buildPage(out, join(sources, 'feed'));
+export const buildFeed = (out = join(PAGE, 'feed')) =>
+  buildPage(out, join(ROOT, 'runtime', 'dashboard', 'ui', 'feed'));
 
 export async function buildPage(out = PAGE, from = sources): Promise<void> {
   if (isFresh(out)) return;

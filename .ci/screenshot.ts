@@ -34,7 +34,7 @@ const { values: flags, positionals } = parseArgs({
   },
   allowPositionals: true,
 });
-const out = positionals[0] ?? join(ROOT, 'runtime', 'inspector');
+const out = positionals[0] ?? join(ROOT, 'docs', 'images');
 const MESH = join(ROOT, 'runtime', 'cli', 'main.ts');
 const READY_MS = 60_000;
 const SETTLED_MS = 1_500;
@@ -242,7 +242,7 @@ async function takeCoverage(browser: Browser, home: string): Promise<void> {
 async function buildChat(cwd: string): Promise<void> {
   for (const { path, text } of blocksOf(readFileSync(join(ROOT, 'docs/live-actors.md'), 'utf8'))) {
     const source = text
-      .replace('mycelium-actors/client', join(ROOT, 'runtime/live/client.ts'))
+      .replace('mycelium-actors/client', join(ROOT, 'runtime/library/live/client.ts'))
       .replace('mycelium-actors', join(ROOT, 'runtime/index.ts'))
       .replace('stopOnSignals: true', '$&, inspect: true')
       .replace('`Listening on ${port}`', 'port, tree.inspector.url');

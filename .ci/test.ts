@@ -16,7 +16,7 @@ const SCENARIOS = `${PROOF} --project proof --project costly --tagsFilter=!night
 const CHECKS = {
   // With several checkers, each one checks the same library types again.
   types: 'tsc --checkers 1 --incremental --tsBuildInfoFile node_modules/.cache/types.json',
-  'ui types': 'tsc -p runtime/inspector/ui --checkers 1',
+  'ui types': 'tsc -p runtime/library/inspector/ui --checkers 1',
   format: 'oxfmt --check',
 };
 /** These specs use the workers, helper programs and lazily loaded packages that bundling can break. */

@@ -35,7 +35,7 @@ import type { OpenInspector } from './mesh/inspection.ts';
 import type { Mesh } from './mesh/mesh.ts';
 import { forScript, withScriptHints } from './script-hints.ts';
 import { inspected, type InspectOption, type WithInspector } from './start-inspected.ts';
-import type { Inspected } from './start-tree.ts';
+import type { Inspected } from './library/start-tree.ts';
 import { systemClock } from './system/clock.system.ts';
 import { withSafeLogger, withSafeProgress } from './system/process-logger.ts';
 
@@ -50,9 +50,9 @@ export type { InspectOption, WithInspector } from './start-inspected.ts';
 export type { InstanceView as InstanceRow } from './workload/mesh-status.ts';
 /** @deprecated Use `MessageView` and `PeerView`. */
 export type { MessageView as MessageRow, PeerView as PeerRow } from './gossip/message-view.ts';
-export { listFlows, waitForFlow } from './inspector/flows.ts';
-export type { FlowFilter, WaitForFlowOptions } from './inspector/flows.ts';
-export { flowToMermaid } from './inspector/ui/flows/flow-diagram.ts';
+export { listFlows, waitForFlow } from './library/inspector/flows.ts';
+export type { FlowFilter, WaitForFlowOptions } from './library/inspector/flows.ts';
+export { flowToMermaid } from './library/inspector/ui/flows/flow-diagram.ts';
 export type * from './system/flows/flow.types.ts';
 export type { Mesh } from './mesh/mesh.ts';
 export type { MeshOptions } from './mesh/compose.ts';
@@ -204,7 +204,7 @@ export async function startPeer(given: PeerOptions & InspectOption): Promise<Pee
   const options = withSafeLogger({ ...given }, 'the peer');
   const [peer, { createFeed }] = await Promise.all([
     import('./gossip/peer/start-peer.ts'),
-    import('./inspector/feed/feed.ts'),
+    import('./dashboard/feed/feed.ts'),
   ]);
   const starting = peer.startPeer({ createFeed, ...options });
   return inspected(await starting.then(withScriptHints, forScript), options);

@@ -1,7 +1,7 @@
 /** The `inspect` option of `startMesh`, `startCoordinator`, `startPeer` and `startRelay`. */
 import type { Logger, Tree } from '../supervisor/index.ts';
-import type { Inspector, InspectorOptions } from './inspector/inspector.types.ts';
-import type { TreeInspector } from './start-tree.ts';
+import type { Inspector, InspectorOptions } from './library/inspector/inspector.types.ts';
+import type { TreeInspector } from './library/start-tree.ts';
 
 export interface InspectOption {
   /**
@@ -27,7 +27,7 @@ export async function inspected<Started extends Service>(
   service: Started,
   { inspect = false, logger }: InspectOption & { readonly logger?: Logger },
   open = async (options: InspectorOptions): Promise<Inspector> =>
-    (await import('./inspector/inspector.ts')).joinInspector(service.tree, options, {
+    (await import('./library/inspector/inspector.ts')).joinInspector(service.tree, options, {
       onAudit: (path, text) => logger?.({ level: 'warn', message: `audit: ${path}: ${text}` }),
     }),
 ): Promise<Started> {

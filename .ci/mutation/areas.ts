@@ -26,7 +26,7 @@ const AREAS: Readonly<Record<string, Area>> = {
     sources: ['supervisor/xstate/*.ts'],
     specs: [
       'specs/supervisor/{xstate,durable,delivery}/**/*.spec.ts',
-      'specs/runtime/charts/releases/**/*.spec.ts',
+      'specs/runtime/library/testing/releases/**/*.spec.ts',
     ],
     lines: 500,
   },

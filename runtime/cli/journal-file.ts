@@ -6,7 +6,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
 import { journalError, type Journal } from '../../supervisor/index.ts';
 import { systemClock } from '../system/clock.system.ts';
-import { openJournal } from '../system/journal/journal.sqlite.ts';
+import { openJournal } from '../library/storage/journal/journal.sqlite.ts';
 import { SQLITE, sqliteCodeOf } from '../system/sqlite/database.ts';
 import { actAsOwner, prepareToActAsOwner } from './act-as-owner.ts';
 import { cliError } from './errors.ts';

@@ -4,7 +4,7 @@ import { guarded, listenerFailed } from '../../supervisor/callbacks.ts';
 import { createTree, type ExitReason, type Tree } from '../../supervisor/index.ts';
 import { nodeAttribution } from '../system/attribution.node.ts';
 import { systemClock } from '../system/clock.system.ts';
-import { openJournal } from '../system/journal/journal.sqlite.ts';
+import { openJournal } from '../library/storage/journal/journal.sqlite.ts';
 import { createTreeReference } from '../system/tree-reference.ts';
 import { systemRandom } from '../system/random.system.ts';
 import { composeCoordinator, type CoordinatorOptions } from './compose-coordinator.ts';

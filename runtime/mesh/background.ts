@@ -6,7 +6,7 @@
 import { periodic, type PeriodicTask } from '../../actors/background/periodic.actor.ts';
 import { BACKGROUND_ID } from '../../actors/workload/paths.ts';
 import type { AnyChildSpec, SupervisorSpec } from '../../supervisor/index.ts';
-import { SAMPLE_MS } from '../inspector/views/usage-history.ts';
+import { SAMPLE_MS } from '../dashboard/views/usage-history.ts';
 import { AppActors } from './actors/app-actors.ts';
 import { pruneVersions } from './apps/orphans.ts';
 import { CertificateReloader } from './certificates/certificate-reloader.ts';

@@ -39,13 +39,13 @@ import type { MeshCoordinator, OwnCoordinatorOptions } from '../coordinator/mesh
 import type { Edge } from '../edge/edge.ts';
 import { RoutingTable } from '../edge/routing-table.ts';
 import type { Https } from '../edge/tls/https.ts';
-import { inspectError } from '../inspector/errors.ts';
+import { inspectError } from '../library/inspector/errors.ts';
 import { nodeAttribution } from '../system/attribution.node.ts';
 import { systemClock } from '../system/clock.system.ts';
 import { ensureHome, homeIdOf, instanceFolder, type HomePaths } from '../system/home.ts';
 import { lastRelease } from '../system/home-record.ts';
 import type { FileGuard } from './data/guarded-files.types.ts';
-import { openJournal } from '../system/journal/journal.sqlite.ts';
+import { openJournal } from '../library/storage/journal/journal.sqlite.ts';
 import { createSupervisedWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import { systemRandom } from '../system/random.system.ts';
 import { createTreeReference } from '../system/tree-reference.ts';

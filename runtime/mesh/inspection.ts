@@ -2,11 +2,11 @@
  * Inspection of a running mesh: inspectors, the team dashboard, recordings, and sending events to
  * actors.
  */
-import { inspectError } from '../inspector/errors.ts';
-import type { Inspector, InspectorOptions } from '../inspector/inspector.types.ts';
-import { Inspectors, type SendRequest } from '../inspector/inspectors.ts';
-import { recordFor } from '../inspector/recording/record-tree.ts';
-import type { MeshSource } from '../inspector/views/mesh-source.types.ts';
+import { inspectError } from '../library/inspector/errors.ts';
+import type { Inspector, InspectorOptions } from '../library/inspector/inspector.types.ts';
+import { Inspectors, type SendRequest } from '../library/inspector/inspectors.ts';
+import { recordFor } from '../library/inspector/recording/record-tree.ts';
+import type { MeshSource } from '../dashboard/views/mesh-source.types.ts';
 import type { MeshOptions, MeshParts } from './compose.ts';
 import type { MeshControl } from './control/mesh-control.ts';
 import { sendElsewhere } from './server-api/server-control.ts';

@@ -1,8 +1,8 @@
 /** The dashboard's data source. Everything is fetched on demand. */
-import { MACHINES } from '../charts/catalog.ts';
-import { gossipOf } from '../inspector/views/gossip-source.ts';
-import type { AppManifest, MeshSource } from '../inspector/views/mesh-source.types.ts';
-import type { JobLine, ServerList, ProblemLine } from '../inspector/ui/views.types.ts';
+import { MACHINES } from '../built-in-machines/catalog.ts';
+import { gossipOf } from '../dashboard/views/gossip-source.ts';
+import type { AppManifest, MeshSource } from '../dashboard/views/mesh-source.types.ts';
+import type { JobLine, ServerList, ProblemLine } from '../library/inspector/ui/views.types.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import type { Origin } from '../../machines/workload/plan.ts';
 import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/placeholders.ts';

@@ -130,7 +130,7 @@ export class MeshPeer {
     const { meshId, relayPort, relay = stored?.own ? undefined : stored?.urls } = this.#options;
     const [{ startPeer }, { createFeed }] = await Promise.all([
       import('../gossip/peer/start-peer.ts'),
-      import('../inspector/feed/feed.ts'),
+      import('../dashboard/feed/feed.ts'),
     ]);
     if (relay === undefined)
       this.#relay ??= await this.#listen(

@@ -7,7 +7,7 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { plainText } from '../../machines/kernel/terminal-text.ts';
 import type { PreparedFiles } from '../../machines/workload/instance-rules.ts';
 import { instanceFolder, type HomePaths } from '../system/home.ts';
-import type { Announcement } from '../system/keyed-store/announce.ts';
+import type { Announcement } from '../library/storage/keyed/announce.ts';
 
 type Paths = Pick<HomePaths, 'instances' | 'oldInstances'>;
 

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { get } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { execaNode } from 'execa';
-import { connect } from '../../runtime/live/client.ts';
+import { connect } from '../../runtime/library/live/client.ts';
 import { countingPostgres } from '../support/keyed/rooms.ts';
 import { until } from '../support/until.ts';
 import type { Bench } from './harness.ts';

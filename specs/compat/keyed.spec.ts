@@ -9,10 +9,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { expect, it, onTestFinished } from 'vitest';
-import { startTestTree } from '../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../runtime/library/testing/index.ts';
 import { openJournal } from '../../runtime/index.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
-import { databaseOf } from '../../runtime/system/journal/journal.sqlite.ts';
+import { databaseOf } from '../../runtime/library/storage/journal/journal.sqlite.ts';
 import { add, itemsOf, largeItem, orderOf, shopOf } from '../support/keyed/shop.ts';
 import { scratch } from '../support/scratch.ts';
 import { LOOKALIKES, refsShop } from './refs.mjs';

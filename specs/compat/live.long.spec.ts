@@ -1,7 +1,7 @@
 /** Cached pages outlive a release, and new pages meet old instances during a rollout. */
 import { createRequire } from 'node:module';
 import { afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
-import { connect } from '../../runtime/live/client.ts';
+import { connect } from '../../runtime/library/live/client.ts';
 import { ROOM_OPTIONS, listMachine, startRooms } from '../support/keyed/rooms.ts';
 import { needs } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';

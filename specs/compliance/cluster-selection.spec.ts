@@ -2,9 +2,9 @@
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { postgresJournal, startTree } from '../../runtime/index.ts';
-import { openPostgresStore } from '../../runtime/system/keyed-store/store.postgres.ts';
+import { openPostgresStore } from '../../runtime/library/storage/postgres/store.postgres.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
-import { openSqliteStore } from '../../runtime/system/keyed-store/store.sqlite.ts';
+import { openSqliteStore } from '../../runtime/library/storage/sqlite/store.sqlite.ts';
 import { add, itemsOf, journalInMemory, shopOf } from '../support/keyed/shop.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';

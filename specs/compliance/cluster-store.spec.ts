@@ -1,6 +1,6 @@
 import { describe } from 'vitest';
 import { systemClock } from '../../runtime/system/clock.system.ts';
-import { openSqliteStore } from '../../runtime/system/keyed-store/store.sqlite.ts';
+import { openSqliteStore } from '../../runtime/library/storage/sqlite/store.sqlite.ts';
 import { clusterStoreSuite } from './cluster-store.suite.ts';
 
 // PostgreSQL passes it in `specs/deep/keyed/postgres.spec.ts`, which has a server.

@@ -11,7 +11,7 @@ import {
   slotReport,
 } from '../support/fabric-world.ts';
 import { faulty, type FaultPlan } from '../support/faulty.ts';
-import { instanceRecord } from '../../runtime/charts/models/workload-samples.ts';
+import { instanceRecord } from '../../runtime/built-in-machines/models/workload-samples.ts';
 import { fabricSuite } from './fabric.suite.ts';
 
 fabricSuite('fabric in a file', inFile);

@@ -4,7 +4,7 @@ import {
   DIGEST_A,
   DIGEST_B,
   instanceRecord,
-} from '../../runtime/charts/models/workload-samples.ts';
+} from '../../runtime/built-in-machines/models/workload-samples.ts';
 import {
   join,
   planRequest,

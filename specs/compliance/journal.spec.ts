@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, it, beforeEach } from 'vitest';
-import { openJournal } from '../../runtime/system/journal/journal.sqlite.ts';
+import { openJournal } from '../../runtime/library/storage/journal/journal.sqlite.ts';
 import {
   EVENT_IDS_MAX,
   QUARANTINED_MAX,

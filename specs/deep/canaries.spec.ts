@@ -8,7 +8,7 @@ import { homePaths } from '../../runtime/system/home.ts';
 import { serveControl } from '../../runtime/mesh/control/server.ts';
 import type { Mesh } from '../../runtime/mesh/mesh.ts';
 import { createLogger } from '../../runtime/mesh/telemetry/logger.ts';
-import { protocolsOf } from '../../runtime/inspector/ui/session-protocols.ts';
+import { protocolsOf } from '../../runtime/library/inspector/ui/session-protocols.ts';
 import type { InstanceView } from '../../runtime/workload/mesh-status.ts';
 import { bearer, sessionOf } from '../support/inspector/session.ts';
 import { mesh as command } from '../support/mesh/command.ts';

@@ -11,7 +11,7 @@ import { endpointOf, planRequest, slotReport } from '../support/fabric-world.ts'
 import { needs } from '../support/needs.ts';
 import { errorWith } from '../support/thrown-code.ts';
 import { eventually } from '../support/until.ts';
-import { instanceRecord } from '../../runtime/charts/models/workload-samples.ts';
+import { instanceRecord } from '../../runtime/built-in-machines/models/workload-samples.ts';
 
 interface Server extends AsyncDisposable {
   readonly name: string;

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { inspectorSource } from '../../runtime/mesh/inspector-source.ts';
-import { workloadsView } from '../../runtime/inspector/views/workloads-view.ts';
+import { workloadsView } from '../../runtime/dashboard/views/workloads-view.ts';
 import { Restic } from '../../runtime/mesh/data/restic.ts';
 import { findBackup } from '../../runtime/mesh/data/restore.ts';
 import { homeIdOf } from '../../runtime/system/home.ts';

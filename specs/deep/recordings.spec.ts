@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { describe, expect, it } from 'vitest';
-import { readRecording } from '../../runtime/inspector/recording/read-recording.ts';
+import { readRecording } from '../../runtime/library/inspector/recording/read-recording.ts';
 import { mesh, startMeshCommand } from '../support/mesh/command.ts';
 import { scratch } from '../support/scratch.ts';
 import { bearer, sessionOf } from '../support/inspector/session.ts';

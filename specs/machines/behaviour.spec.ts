@@ -1,7 +1,7 @@
 import { describe, it } from 'vitest';
-import { machines } from '../../runtime/charts/models/index.ts';
-import { checkFile, snapshotMode } from '../../runtime/charts/testing/behaviour/check-file.ts';
-import { searchMachine } from '../../runtime/charts/testing/search/search-machine.ts';
+import { machines } from '../../runtime/built-in-machines/models/index.ts';
+import { checkFile, snapshotMode } from '../../runtime/library/testing/behaviour/check-file.ts';
+import { searchMachine } from '../../runtime/library/testing/search/search-machine.ts';
 
 describe('the built-in machines', () => {
   // Each machine's own spec explores its graph, so this one searches only to write a file.

@@ -10,7 +10,7 @@ import {
   sendTo,
   setup,
 } from 'xstate';
-import { startTree } from '../../runtime/start-tree.ts';
+import { startTree } from '../../runtime/library/start-tree.ts';
 import { nodeAttribution } from '../../runtime/system/attribution.node.ts';
 import { scratchPerSpec } from '../support/scratch-per-spec.ts';
 import { until } from '../support/until.ts';

@@ -19,7 +19,7 @@ import {
   type Snapshot,
 } from 'xstate';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { startTree } from '../../runtime/start-tree.ts';
+import { startTree } from '../../runtime/library/start-tree.ts';
 import { SLICE_MS } from '../../supervisor/delivery/run-queue.ts';
 import { typesOf } from '../support/supervised.ts';
 

@@ -8,8 +8,12 @@ import { stateText } from '../../supervisor/describe.ts';
 import { coveringPaths } from '../support/model/covering-paths.ts';
 import { chartTransitions } from '../support/model/recording-transitions.ts';
 import { walkForReal } from '../support/model/real-pair.ts';
-import { PROCESS, SERVED, agentAppModel } from '../../runtime/charts/models/workload-models.ts';
-import { instanceRecord } from '../../runtime/charts/models/workload-samples.ts';
+import {
+  PROCESS,
+  SERVED,
+  agentAppModel,
+} from '../../runtime/built-in-machines/models/workload-models.ts';
+import { instanceRecord } from '../../runtime/built-in-machines/models/workload-samples.ts';
 
 /** Slots at once: each has a Node process or two that start. */
 const LANES = 3;

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { Agent, request, type RequestListener } from 'node:http';
 import { connect } from 'node:http2';
 import { describe, expect, it } from 'vitest';
-import { VirtualClock } from '../../runtime/charts/testing/virtual-clock.ts';
+import { VirtualClock } from '../../runtime/library/testing/virtual-clock.ts';
 import type { Edge } from '../../runtime/edge/edge.ts';
 import type { RoutingTable } from '../../runtime/edge/routing-table.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';

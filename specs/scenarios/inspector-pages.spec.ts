@@ -3,9 +3,9 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { chartOf } from '../../runtime/charts/chart.ts';
-import { coverageOf } from '../../runtime/charts/coverage.ts';
-import { mermaidOf } from '../../runtime/charts/mermaid.ts';
+import { chartOf } from '../../runtime/library/charts/chart.ts';
+import { coverageOf } from '../../runtime/library/charts/coverage.ts';
+import { mermaidOf } from '../../runtime/library/charts/mermaid.ts';
 import { periodOf, sumOf } from '../../runtime/mesh/usage/tally.ts';
 import { launchBrowser, openPage } from '../support/browser.ts';
 import {

@@ -2,7 +2,7 @@
 import type { Browser, Page } from 'playwright-core';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { createMachine } from 'xstate';
-import { findMachine } from '../../runtime/charts/catalog.ts';
+import { findMachine } from '../../runtime/built-in-machines/catalog.ts';
 import { launchBrowser } from '../support/browser.ts';
 import { faultsOf, pageWorld } from '../support/inspector/page-world.ts';
 import { sampleMesh } from '../support/inspector/sample-mesh.ts';

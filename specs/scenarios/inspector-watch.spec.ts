@@ -11,7 +11,7 @@ import { scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
 
 const script = (state: string): string => `
-import { startTree } from '${new URL('../../runtime/start-tree.ts', import.meta.url)}';
+import { startTree } from '${new URL('../../runtime/library/start-tree.ts', import.meta.url)}';
 import { createMachine } from '${import.meta.resolve('xstate')}';
 const drop = () => { throw new Error('It fell.'); };
 const logic = createMachine({

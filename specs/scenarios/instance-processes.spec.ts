@@ -4,7 +4,7 @@ import { instanceMachine } from '../../machines/workload/instance.machine.ts';
 import { coveringPaths } from '../support/model/covering-paths.ts';
 import { chartTransitions } from '../support/model/recording-transitions.ts';
 import { walkInstance } from '../support/model/real-instance.ts';
-import { instanceModel } from '../../runtime/charts/models/workload-models.ts';
+import { instanceModel } from '../../runtime/built-in-machines/models/workload-models.ts';
 
 const LANES = 3;
 

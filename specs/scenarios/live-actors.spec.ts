@@ -9,7 +9,7 @@ import { dirname } from 'node:path';
 import { Readable } from 'node:stream';
 import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
-import { connect } from '../../runtime/live/client.ts';
+import { connect } from '../../runtime/library/live/client.ts';
 import { launchBrowser } from '../support/browser.ts';
 import { ROOT, builtPackage, needsRegistry } from '../support/built-package.ts';
 import { postgresImage } from '../support/debian-images.ts';

@@ -44,7 +44,7 @@ const untilVisits = (page, ...expected) =>
 describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
   let site, browser, bundle;
   beforeAll(async () => {
-    const input = fileURLToPath(new URL('../../runtime/live/client.ts', import.meta.url));
+    const input = fileURLToPath(new URL('../../runtime/library/live/client.ts', import.meta.url));
     const output = { format: 'iife', name: 'client' };
     [{ code: bundle }] = (await build({ input, platform: 'browser', write: false, output })).output;
     site = await startGameSite();

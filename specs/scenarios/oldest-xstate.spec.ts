@@ -20,7 +20,7 @@ registerHooks({
 
 const SUPERVISE = `import { createMachine } from 'xstate';
 import { startTree } from './runtime/actors.ts';
-import { modelTests } from './runtime/charts/testing/index.ts';
+import { modelTests } from './runtime/library/testing/index.ts';
 for (const use of [() => modelTests(createMachine({}), { durable: true }), () => startTree({ id: 'app', children: [] })])
   await Promise.try(use).catch((error) => console.log(error.message));`;
 
@@ -60,7 +60,7 @@ describe('the oldest XState', registry, () => {
     const { stdout } = await node('--eval', SUPERVISE);
     expect(stdout.match(/needs XState 5\.31.*This is XState 5\.20\.0/g)).toHaveLength(2);
     await specs([
-      'specs/runtime/charts/testing/{behaviour/*,model-tests}.spec.ts',
+      'specs/runtime/library/testing/{behaviour/*,model-tests}.spec.ts',
       'specs/machines/behaviour.spec.ts',
     ]);
   });

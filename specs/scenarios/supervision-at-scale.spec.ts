@@ -2,7 +2,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { assign, fromCallback, sendTo, setup, type AnyActorRef } from 'xstate';
 import { describe, expect, it } from 'vitest';
-import { startTree } from '../../runtime/start-tree.ts';
+import { startTree } from '../../runtime/library/start-tree.ts';
 import { SLICE_MS } from '../../supervisor/delivery/run-queue.ts';
 import { createTree, type Tree } from '../../supervisor/index.ts';
 import { SupervisedWorld, child, seededRandom, typesOf } from '../support/supervised.ts';

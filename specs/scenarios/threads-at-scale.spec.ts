@@ -1,6 +1,6 @@
 /** Many children in threads at once: all come up, within bounds, and nothing of them is left. */
 import { describe, expect, it } from 'vitest';
-import { startTree } from '../../runtime/start-tree.ts';
+import { startTree } from '../../runtime/library/start-tree.ts';
 import { dynamicPath, threadLogic, type SupervisorReport } from '../../supervisor/index.ts';
 import { repetitions } from '../support/repetitions.ts';
 import { until } from '../support/until.ts';

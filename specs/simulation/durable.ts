@@ -6,9 +6,12 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { databaseOf, openJournal } from '../../runtime/system/journal/journal.sqlite.ts';
-import { deadLettersIn, journalOperations } from '../../runtime/system/journal/operations.ts';
-import { checkJournal } from '../../runtime/system/orphans/journal.ts';
+import { databaseOf, openJournal } from '../../runtime/library/storage/journal/journal.sqlite.ts';
+import {
+  deadLettersIn,
+  journalOperations,
+} from '../../runtime/library/storage/journal/operations.ts';
+import { checkJournal } from '../../runtime/library/storage/orphans/journal.ts';
 import { createTree } from '../../supervisor/index.ts';
 import { walletOf } from '../support/durable/wallet.ts';
 import { seededRandom } from '../support/supervised.ts';

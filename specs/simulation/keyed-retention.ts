@@ -3,7 +3,7 @@
  * acknowledged is in an actor's state, is waiting, or is a listed dead letter. Every stored actor is reachable or reported.
  */
 import { assign, fromPromise, sendTo, setup } from 'xstate';
-import { checkStore } from '../../runtime/system/orphans/store.ts';
+import { checkStore } from '../../runtime/library/storage/orphans/store.ts';
 import { reply } from '../../supervisor/index.ts';
 import { LEASE_MS, clusterWorld } from '../support/keyed/world.ts';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { assign, forwardTo, raise, sendParent, sendTo, spawnChild, stopChild } from 'xstate';
-import { startTestTree } from '../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../runtime/library/testing/index.ts';
 import { reply } from '../../supervisor/index.ts';
 import { lineOf } from '../../supervisor/reports.ts';
 import {

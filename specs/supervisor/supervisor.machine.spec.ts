@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { EventObject } from 'xstate';
-import { supervisorModel } from '../../runtime/charts/models/supervisor-model.ts';
-import { modelTests } from '../../runtime/charts/testing/index.ts';
+import { supervisorModel } from '../../runtime/built-in-machines/models/supervisor-model.ts';
+import { modelTests } from '../../runtime/library/testing/index.ts';
 import { supervisorMachine, type SupervisorSpec } from '../../supervisor/index.ts';
 import { machineSuite } from '../support/machine.suite.ts';
 import { iff, when } from '../support/model/invariants.ts';

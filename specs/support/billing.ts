@@ -1,7 +1,7 @@
 /** An order that charges through a provider, which records every attempt. */
 import { assign, fromPromise, setup } from 'xstate';
 import { callOf, keyed, reply } from '../../runtime/actors.ts';
-import { startTestTree } from '../../runtime/charts/testing/test-tree.ts';
+import { startTestTree } from '../../runtime/library/testing/test-tree.ts';
 
 export const HOUR = 3_600_000;
 

@@ -1,6 +1,6 @@
 /** Checks a statechart's layout by its geometry alone. */
-import { statesOf, type Chart } from '../../runtime/charts/chart.ts';
-import type { Box, Layout } from '../../runtime/charts/geometry.ts';
+import { statesOf, type Chart } from '../../runtime/library/charts/chart.ts';
+import type { Box, Layout } from '../../runtime/library/charts/geometry.ts';
 
 /** Sums of halves may differ by less than a picture shows. */
 const TOLERANCE = 0.1;

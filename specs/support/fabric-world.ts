@@ -5,7 +5,10 @@ import type { Endpoint, PlanRequest, SlotReport } from '../../machines/workload/
 import { createFabric, type FabricOptions } from '../../runtime/workload/fabric/fabric.sqlite.ts';
 import { scratch } from './scratch.ts';
 import { VirtualClock } from './virtual-clock.ts';
-import { DIGEST_A, instanceRecord } from '../../runtime/charts/models/workload-samples.ts';
+import {
+  DIGEST_A,
+  instanceRecord,
+} from '../../runtime/built-in-machines/models/workload-samples.ts';
 
 export interface FabricWorld extends AsyncDisposable {
   readonly fabric: Fabric;

@@ -10,7 +10,7 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { createFabric } from '../../runtime/workload/fabric/fabric.sqlite.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { endpointOf, planRequest } from './fabric-world.ts';
-import { instanceRecord } from '../../runtime/charts/models/workload-samples.ts';
+import { instanceRecord } from '../../runtime/built-in-machines/models/workload-samples.ts';
 
 const [path = '', manner = 'publish', name = 'writer', rounds = 'Infinity'] = process.argv.slice(2);
 const fabric = createFabric({ path, clock: systemClock });

@@ -5,7 +5,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import type { AnyStateMachine } from 'xstate';
-import type { ModelOptions } from '../../runtime/charts/testing/model-paths.ts';
+import type { ModelOptions } from '../../runtime/library/testing/model-paths.ts';
 import {
   brokenInvariants,
   exploreSteps,

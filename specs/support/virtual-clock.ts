@@ -1,2 +1,2 @@
 /** The clock of the testing kit, as specs know it. */
-export { VirtualClock, settle } from '../../runtime/charts/testing/virtual-clock.ts';
+export { VirtualClock, settle } from '../../runtime/library/testing/virtual-clock.ts';

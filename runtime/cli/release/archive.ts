@@ -26,7 +26,7 @@ import { pipeline } from 'node:stream/promises';
 import { fileURLToPath } from 'node:url';
 import { createGunzip, createGzip } from 'node:zlib';
 import { extract, pack } from 'tar-stream';
-import { feedPageDir, pageDir } from '../../inspector/page-dir.ts';
+import { feedPageDir, pageDir } from '../../library/inspector/page-dir.ts';
 import { commit } from '../../system/version.ts';
 import { cliError } from '../errors.ts';
 

@@ -12,7 +12,7 @@ import {
 } from '../../../supervisor/index.ts';
 import { nodeAttribution } from '../../system/attribution.node.ts';
 import { systemClock } from '../../system/clock.system.ts';
-import { openJournal } from '../../system/journal/journal.sqlite.ts';
+import { openJournal } from '../../library/storage/journal/journal.sqlite.ts';
 import { systemRandom } from '../../system/random.system.ts';
 import { createSupervisedWorkerPool } from '../../system/pool/worker-pool.piscina.ts';
 import { createTreeReference } from '../../system/tree-reference.ts';

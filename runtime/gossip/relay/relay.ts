@@ -12,7 +12,7 @@ import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { childSpec, type Logger, type Tree, type TreeNode } from '../../../supervisor/index.ts';
 import { systemClock } from '../../system/clock.system.ts';
-import { startSystemTree } from '../../system/system-tree.ts';
+import { startSystemTree } from '../../library/system-tree.ts';
 import { Admission } from './admission.ts';
 import { RelayCounters } from './counters.ts';
 import { RELAY_LIMITS, type RelayLimits } from './limits.ts';

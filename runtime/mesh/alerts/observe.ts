@@ -19,7 +19,7 @@ import type {
   SlotReport,
 } from '../../../machines/workload/plan.ts';
 import type { Https } from '../../edge/tls/https.ts';
-import { exitsOf, phraseOf } from '../../inspector/views/workloads-view.ts';
+import { exitsOf, phraseOf } from '../../dashboard/views/workloads-view.ts';
 import type { ActorsProblem } from '../actors/actors-control.ts';
 import { isReachable } from '../apps/mesh-view.ts';
 import { blockerOf } from '../apps/blockers.ts';

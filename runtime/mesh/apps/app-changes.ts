@@ -2,7 +2,7 @@ import { instancePath, instancesPath } from '../../../actors/workload/paths.ts';
 import type { Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { stateText } from '../../../supervisor/describe.ts';
-import type { AppChanges } from '../../inspector/views/mesh-source.types.ts';
+import type { AppChanges } from '../../dashboard/views/mesh-source.types.ts';
 import type { MeshParts } from '../compose.ts';
 
 /**

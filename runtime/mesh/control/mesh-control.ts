@@ -18,7 +18,11 @@ import type { TreeNode } from '../../../supervisor/index.ts';
 import type { SelfTest } from '../../workload/process/self-test.ts';
 import type { ActorsControl } from '../actors/actors-control.ts';
 import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
-import type { Invitation, InvitationOptions, SendRequest } from '../../inspector/inspectors.ts';
+import type {
+  Invitation,
+  InvitationOptions,
+  SendRequest,
+} from '../../library/inspector/inspectors.ts';
 import type {
   AppStatus,
   CertificateView,

@@ -53,8 +53,8 @@ export async function serveTree({
   logger,
 }: ServedTree): Promise<AsyncDisposable> {
   const [{ Inspectors }, { recordFor }, { serveSocket }] = await Promise.all([
-    import('../../inspector/inspectors.ts'),
-    import('../../inspector/recording/record-tree.ts'),
+    import('../../library/inspector/inspectors.ts'),
+    import('../../library/inspector/recording/record-tree.ts'),
     import('../../system/socket/socket-server.ts'),
   ]);
   const warn = (message: string): void => logger({ level: 'warn', message });

@@ -10,10 +10,10 @@ import { BACKGROUND_BACKOFF, periodic } from '../../../actors/background/periodi
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { ChildSpec } from '../../../supervisor/index.ts';
-import { inspectError } from '../../inspector/errors.ts';
-import { serveInThread } from '../../inspector/inspector.ts';
-import { pageDir } from '../../inspector/page-dir.ts';
-import { type InspectorSources, Session } from '../../inspector/session.ts';
+import { inspectError } from '../../library/inspector/errors.ts';
+import { serveInThread } from '../../library/inspector/inspector.ts';
+import { pageDir } from '../../library/inspector/page-dir.ts';
+import { type InspectorSources, Session } from '../../library/inspector/session.ts';
 import { openSocketPath } from '../../system/socket/socket-path.ts';
 import type { Remote } from '../../system/process-calls.ts';
 import type { MeshInfo } from '../../workload/mesh-status.ts';

@@ -5,8 +5,8 @@
 import { rmSync } from 'node:fs';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
-import { serveInspector } from '../../inspector/server/inspector-server.ts';
-import type { ServerOptions, ToMain } from '../../inspector/server/link.types.ts';
+import { serveInspector } from '../../library/inspector/server/inspector-server.ts';
+import type { ServerOptions, ToMain } from '../../library/inspector/server/link.types.ts';
 import type { User } from '../access/permissions.ts';
 import { Logins, type Owner, type Secret } from './logins.ts';
 import { callsOverPort } from './port-calls.ts';

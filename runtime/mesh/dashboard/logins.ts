@@ -8,7 +8,7 @@ import { readFile } from 'node:fs/promises';
 import * as z from 'zod';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
-import { inspectError } from '../../inspector/errors.ts';
+import { inspectError } from '../../library/inspector/errors.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { type User } from '../access/permissions.ts';
 

@@ -16,7 +16,7 @@ import { longRoute, callServer } from '../data/transfer.ts';
 import { EXEC, execFor } from '../jobs/server-exec.ts';
 import { refuseDrained } from '../servers/drained.ts';
 import { serverError } from '../servers/errors.ts';
-import type { Invitation, SendRequest } from '../../inspector/inspectors.ts';
+import type { Invitation, SendRequest } from '../../library/inspector/inspectors.ts';
 import { INSPECTOR } from './server-inspectors.ts';
 import type { MachineView, Servers } from '../servers/servers.ts';
 import { meshLogs, sendLogs } from './server-logs.ts';

@@ -1,7 +1,7 @@
 /** Forwards local ports to the inspectors of the other servers. */
 import { once } from 'node:events';
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
-import type { Invitation } from '../../inspector/inspectors.ts';
+import type { Invitation } from '../../library/inspector/inspectors.ts';
 import type { MeshParts } from '../compose.ts';
 import type { MachineInspector, MeshInvitation } from '../control/mesh-control.ts';
 import { serverError } from '../servers/errors.ts';

@@ -2,15 +2,20 @@
 import { statfs } from 'node:fs/promises';
 import { freemem, hostname, totalmem, uptime } from 'node:os';
 import type { Plan } from '../../../machines/workload/plan.ts';
-import type { AppDisk, ServerLoad, Trend, UsageLine } from '../../inspector/ui/views.types.ts';
-import { AppUsage, type AppSample } from '../../inspector/views/app-usage.ts';
-import type { ServerState, MeshUsage } from '../../inspector/views/mesh-source.types.ts';
+import type {
+  AppDisk,
+  ServerLoad,
+  Trend,
+  UsageLine,
+} from '../../library/inspector/ui/views.types.ts';
+import { AppUsage, type AppSample } from '../../dashboard/views/app-usage.ts';
+import type { ServerState, MeshUsage } from '../../dashboard/views/mesh-source.types.ts';
 import {
   SAMPLE_MS,
   SampleRing,
   UsageHistory,
   usageOfAll,
-} from '../../inspector/views/usage-history.ts';
+} from '../../dashboard/views/usage-history.ts';
 import { CpuLoad } from '../../system/cpu-load.ts';
 import type { InstanceEvent } from '../../workload/instance-events.ts';
 import { usageOf } from '../../workload/process/usage.ts';

@@ -4,8 +4,8 @@
  */
 import { crc32 } from 'node:zlib';
 import { AppCounters, type AppCountersSnapshot } from '../../edge/telemetry.ts';
-import type { Period } from '../../inspector/ui/views.types.ts';
-import { percentileOf } from '../../inspector/views/app-usage.ts';
+import type { Period } from '../../library/inspector/ui/views.types.ts';
+import { percentileOf } from '../../dashboard/views/app-usage.ts';
 
 const NO_COUNTS = {
   /** How long the mesh observed the app. */

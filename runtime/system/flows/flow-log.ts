@@ -4,7 +4,7 @@
  */
 import type { AnyMachineSnapshot } from 'xstate';
 import type { Tree } from '../../../supervisor/index.ts';
-import { chartOf, type Chart } from '../../charts/chart.ts';
+import { chartOf, type Chart } from '../../library/charts/chart.ts';
 import { supervisionOf } from '../tree-reference.ts';
 import type {
   Flow,

@@ -3,7 +3,7 @@ import { fromPromise } from 'xstate';
 import { periodic, type PeriodicTask } from '../../../actors/background/periodic.actor.ts';
 import { lastRunOf, periodicMachine } from '../../../machines/background/periodic.machine.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
-import { periodicModel } from '../../../runtime/charts/models/periodic-model.ts';
+import { periodicModel } from '../../../runtime/built-in-machines/models/periodic-model.ts';
 import { SupervisedWorld } from '../../support/supervised.ts';
 import { settle } from '../../support/virtual-clock.ts';
 

@@ -10,7 +10,10 @@ import {
 } from '../../../machines/coordinator/stateguard.machine.ts';
 import { CoordinatorWorld, type Member } from '../../support/coordinator/coordinator-world.ts';
 import { createMemoryHistory } from '../../support/coordinator/memory-history.ts';
-import { GUARD_VIEWS, stateguardModel } from '../../../runtime/charts/models/coordinator-models.ts';
+import {
+  GUARD_VIEWS,
+  stateguardModel,
+} from '../../../runtime/built-in-machines/models/coordinator-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';

@@ -10,7 +10,7 @@ import { coordinatorFrontMachine } from '../../../machines/coordinator/coordinat
 import {
   coordinatorFrontModel,
   type FRONT_ADDRESS,
-} from '../../../runtime/charts/models/coordinator-models.ts';
+} from '../../../runtime/built-in-machines/models/coordinator-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 

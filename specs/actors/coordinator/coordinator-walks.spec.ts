@@ -9,7 +9,7 @@ import {
 import {
   peerlessRecoveryModel,
   recoveryModel,
-} from '../../../runtime/charts/models/coordinator-models.ts';
+} from '../../../runtime/built-in-machines/models/coordinator-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
 import { gated } from '../../support/model/gated.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';

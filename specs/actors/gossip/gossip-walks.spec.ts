@@ -31,7 +31,7 @@ import {
   requesterModel,
   responderModel,
   syncModel,
-} from '../../../runtime/charts/models/gossip-models.ts';
+} from '../../../runtime/built-in-machines/models/gossip-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
 import { gated } from '../../support/model/gated.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';

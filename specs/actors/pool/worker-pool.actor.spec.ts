@@ -12,10 +12,10 @@ import {
 } from '../../../machines/pool/worker-pool.machine.ts';
 import { poolError } from '../../../machines/pool/errors.ts';
 import { createSupervisedWorkerPool } from '../../../runtime/system/pool/worker-pool.piscina.ts';
-import { startTree } from '../../../runtime/start-tree.ts';
+import { startTree } from '../../../runtime/library/start-tree.ts';
 import type { SupervisorReport } from '../../../supervisor/index.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
-import { workerPoolModel } from '../../../runtime/charts/models/pool-model.ts';
+import { workerPoolModel } from '../../../runtime/built-in-machines/models/pool-model.ts';
 import { ONCE, REPEATABLE, createCells } from '../../support/pool-world.ts';
 import { until } from '../../support/until.ts';
 

@@ -1,6 +1,6 @@
 import { etcdChildSpec } from '../../../actors/servers/etcd.actor.ts';
 import { etcdMachine } from '../../../machines/servers/etcd.machine.ts';
-import { etcdModel } from '../../../runtime/charts/models/etcd-model.ts';
+import { etcdModel } from '../../../runtime/built-in-machines/models/etcd-model.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 
 modelWalk(etcdMachine, {

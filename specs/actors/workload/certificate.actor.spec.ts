@@ -13,7 +13,7 @@ import {
   SUBJECT,
   UNAVAILABLE,
   certificateModel,
-} from '../../../runtime/charts/models/certificate-model.ts';
+} from '../../../runtime/built-in-machines/models/certificate-model.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';
 

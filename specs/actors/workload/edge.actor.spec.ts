@@ -6,10 +6,10 @@ import { edgeMachine } from '../../../machines/workload/edge.machine.ts';
 import type { Endpoint, Plan } from '../../../machines/workload/plan.ts';
 import { RoutingTable } from '../../../runtime/edge/routing-table.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
-import { edgeModel } from '../../../runtime/charts/models/workload-models.ts';
+import { edgeModel } from '../../../runtime/built-in-machines/models/workload-models.ts';
 import { until } from '../../support/until.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';
-import { SLOT } from '../../../runtime/charts/models/workload-samples.ts';
+import { SLOT } from '../../../runtime/built-in-machines/models/workload-samples.ts';
 
 const endpoint: Endpoint = {
   app: SLOT.app,

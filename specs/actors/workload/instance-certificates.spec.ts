@@ -19,10 +19,10 @@ import {
   INSTALLED,
   REFUSED,
   UNAVAILABLE,
-} from '../../../runtime/charts/models/certificate-model.ts';
+} from '../../../runtime/built-in-machines/models/certificate-model.ts';
 import { seededRandom } from '../../support/supervised.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';
-import { instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
+import { instanceRecord } from '../../../runtime/built-in-machines/models/workload-samples.ts';
 
 const RECORD = instanceRecord();
 const PATH = certificatePath(RECORD.node, RECORD.instance);

@@ -11,13 +11,16 @@ import { instanceMachine } from '../../../machines/workload/instance.machine.ts'
 import { MeshResources, composeMesh } from '../../../runtime/mesh/compose.ts';
 import { GuardedFiles } from '../../../runtime/mesh/data/guarded-files.ts';
 import { planRequest } from '../../support/fabric-world.ts';
-import { INSTALLED } from '../../../runtime/charts/models/certificate-model.ts';
+import { INSTALLED } from '../../../runtime/built-in-machines/models/certificate-model.ts';
 import type { Gates } from '../../support/model/gates.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
-import { PROCESS, instanceModel } from '../../../runtime/charts/models/workload-models.ts';
+import {
+  PROCESS,
+  instanceModel,
+} from '../../../runtime/built-in-machines/models/workload-models.ts';
 import { scratch } from '../../support/scratch.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';
-import { instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
+import { instanceRecord } from '../../../runtime/built-in-machines/models/workload-samples.ts';
 import { playedWorkload, playedFiles } from '../../support/workload-tree.ts';
 
 /** What a walk says of the world when an effect asks. */

@@ -18,7 +18,7 @@ import {
 } from '../../support/fabric-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
-import { rolloutModel } from '../../../runtime/charts/models/workload-models.ts';
+import { rolloutModel } from '../../../runtime/built-in-machines/models/workload-models.ts';
 import { seededRandom } from '../../support/supervised.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';
 import { playedWorkload } from '../../support/workload-tree.ts';

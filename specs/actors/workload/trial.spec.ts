@@ -3,7 +3,10 @@ import { existsSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'no
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { followTrial, untilSuccessorTakesOver, withTrial } from '../../../actors/workload/trial.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
-import { DIGEST_A, instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
+import {
+  DIGEST_A,
+  instanceRecord,
+} from '../../../runtime/built-in-machines/models/workload-samples.ts';
 import { createActorFiles } from '../../../runtime/workload/actor-files.fs.ts';
 import { inMemory, join, planRequest } from '../../support/fabric-world.ts';
 import { scratch } from '../../support/scratch.ts';

@@ -9,8 +9,8 @@ import { createInterface } from 'node:readline';
 import { setTimeout as pause } from 'node:timers/promises';
 import { WebSocket, WebSocketServer } from 'ws';
 import { createActor, setup, type InspectionEvent, type Observer } from 'xstate';
-import { startInspector } from '../../../runtime/inspector/inspector.ts';
-import { startTree } from '../../../runtime/start-tree.ts';
+import { startInspector } from '../../../runtime/library/inspector/inspector.ts';
+import { startTree } from '../../../runtime/library/start-tree.ts';
 import { dynamicPath } from '../../../supervisor/index.ts';
 
 /** What each of the contenders holds. */

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { WebSocket } from 'ws';
-import { protocolsOf } from '../../../runtime/inspector/ui/session-protocols.ts';
+import { protocolsOf } from '../../../runtime/library/inspector/ui/session-protocols.ts';
 import { sessionOf } from '../../support/inspector/session.ts';
 import type { Who } from './load.ts';
 

@@ -2,9 +2,9 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
+import { openJournal } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
-import { startTree } from '../../../runtime/start-tree.ts';
+import { startTree } from '../../../runtime/library/start-tree.ts';
 import { countdown, secondsOf, type Figures } from './figures.ts';
 import { lampMachine } from './lamp.ts';
 

@@ -1,5 +1,5 @@
 /** Ours: machines under a supervisor, on the system's clock, as a mesh runs them. */
-import { startTree } from '../../../runtime/start-tree.ts';
+import { startTree } from '../../../runtime/library/start-tree.ts';
 import type { Strategy, Tree } from '../../../supervisor/index.ts';
 import { median } from '../harness.ts';
 import {

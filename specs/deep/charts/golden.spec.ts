@@ -1,13 +1,13 @@
-/** The pictures of every machine, and of random ones. After you change a machine, run `npx vitest run charts/golden --update`. */
+/** The pictures of every machine, and of random ones. After you change a machine, run `npx vitest run golden --update`. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { MACHINES } from '../../../runtime/charts/catalog.ts';
-import { chartOf } from '../../../runtime/charts/chart.ts';
-import { READABLE, scaleIn } from '../../../runtime/charts/geometry.ts';
-import { focusOf } from '../../../runtime/charts/layout/focus.ts';
-import { layoutIn, pictureOf } from '../../../runtime/charts/layout/layout.ts';
-import { lineagesOf } from '../../../runtime/charts/layout/plan.ts';
-import { svgOf } from '../../../runtime/charts/svg.ts';
+import { MACHINES } from '../../../runtime/built-in-machines/catalog.ts';
+import { chartOf } from '../../../runtime/library/charts/chart.ts';
+import { READABLE, scaleIn } from '../../../runtime/library/charts/geometry.ts';
+import { focusOf } from '../../../runtime/library/charts/layout/focus.ts';
+import { layoutIn, pictureOf } from '../../../runtime/library/charts/layout/layout.ts';
+import { lineagesOf } from '../../../runtime/library/charts/layout/plan.ts';
+import { svgOf } from '../../../runtime/library/charts/svg.ts';
 import { faultsIn, namedIn, overlapsIn } from '../../support/chart-faults.ts';
 import { machineOf, randomChart } from '../../support/random-charts.ts';
 

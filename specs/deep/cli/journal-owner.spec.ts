@@ -4,7 +4,7 @@ import * as fs from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { startTree } from '../../../runtime/index.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
-import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
+import { openJournal } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { itemsOf, shopOf } from '../../support/keyed/shop.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { needs } from '../../support/needs.ts';

@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { startTree } from '../../../runtime/start-tree.ts';
+import { startTree } from '../../../runtime/library/start-tree.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
-import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
+import { openJournal } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { walletOf } from '../../support/durable/wallet.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';

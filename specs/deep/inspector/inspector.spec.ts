@@ -1,7 +1,7 @@
 import { request as httpRequest } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it } from 'vitest';
-import { startInspector } from '../../../runtime/inspector/inspector.ts';
+import { startInspector } from '../../../runtime/library/inspector/inspector.ts';
 import {
   doorMachine,
   inspectorWorld,

@@ -1,8 +1,8 @@
 /** The pages beside the tree, as their server gives them. */
 import { writeFile } from 'node:fs/promises';
 import { describe, expect, it } from 'vitest';
-import { chartOf } from '../../../runtime/charts/chart.ts';
-import { coverageOf, writeCoverage } from '../../../runtime/charts/coverage.ts';
+import { chartOf } from '../../../runtime/library/charts/chart.ts';
+import { coverageOf, writeCoverage } from '../../../runtime/library/charts/coverage.ts';
 import { createFakeMesh } from '../../support/control/fake-mesh.ts';
 import {
   doorMachine,

@@ -1,9 +1,9 @@
 /** Recordings at the port of the inspector. */
 import { request as httpRequest } from 'node:http';
 import { describe, expect, it } from 'vitest';
-import { startReplay } from '../../../runtime/inspector/inspector.ts';
-import { RECORDING_BYTES_MAX } from '../../../runtime/inspector/recording/bounds.ts';
-import { Recordings } from '../../../runtime/inspector/server/recordings.ts';
+import { startReplay } from '../../../runtime/library/inspector/inspector.ts';
+import { RECORDING_BYTES_MAX } from '../../../runtime/library/inspector/recording/bounds.ts';
+import { Recordings } from '../../../runtime/library/inspector/server/recordings.ts';
 import {
   inspectorWorld,
   is,

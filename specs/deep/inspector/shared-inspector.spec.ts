@@ -1,8 +1,8 @@
 /** Several trees of one process on one page. */
 import { describe, expect, it, vi } from 'vitest';
-import { modelTests } from '../../../runtime/charts/testing/index.ts';
+import { modelTests } from '../../../runtime/library/testing/index.ts';
 import { startInspector, startTree } from '../../../runtime/index.ts';
-import { FOLLOW_KEY_HEADER } from '../../../runtime/inspector/ui/session-protocols.ts';
+import { FOLLOW_KEY_HEADER } from '../../../runtime/library/inspector/ui/session-protocols.ts';
 import { doorMachine, is, plainPage, viewer } from '../../support/inspector/inspector-world.ts';
 import { bearer, redeem, sessionOf } from '../../support/inspector/session.ts';
 import { scratch } from '../../support/scratch.ts';

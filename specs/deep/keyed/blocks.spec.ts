@@ -1,7 +1,7 @@
 /** Counts the blocks that each method of the PostgreSQL store reads, in a small and in a large journal. */
 import pg from 'pg';
 import { expect, it } from 'vitest';
-import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
+import { openPostgresStore } from '../../../runtime/library/storage/postgres/store.postgres.ts';
 import { DEAD_LETTER_LIMITS, PARKED_OFFSET } from '../../../supervisor/keyed/store.ts';
 import { changesOf } from '../../compliance/cluster-store.suite.ts';
 import { needs } from '../../support/needs.ts';

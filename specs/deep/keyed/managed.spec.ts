@@ -3,7 +3,10 @@ import { execa } from 'execa';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { postgresJournal, startTree } from '../../../runtime/index.ts';
-import { negotiateTls, withTlsMode } from '../../../runtime/system/keyed-store/tls.postgres.ts';
+import {
+  negotiateTls,
+  withTlsMode,
+} from '../../../runtime/library/storage/postgres/tls.postgres.ts';
 import { itemsOf, shopOf } from '../../support/keyed/shop.ts';
 import { needs } from '../../support/needs.ts';
 import { startPostgres, unprivileged } from '../../support/postgres.ts';

@@ -17,15 +17,18 @@ import {
   vi,
 } from 'vitest';
 import { createMachine, waitFor } from 'xstate';
-import { checkRelease, savedRelease } from '../../../runtime/charts/testing/index.ts';
+import { checkRelease, savedRelease } from '../../../runtime/library/testing/index.ts';
 import { postgresJournal, startTree } from '../../../runtime/index.ts';
-import { connectTo } from '../../../runtime/system/keyed-store/connections.postgres.ts';
+import { connectTo } from '../../../runtime/library/storage/postgres/connections.postgres.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
-import { databaseOf, openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
-import { importActors } from '../../../runtime/system/keyed-store/import.postgres.ts';
-import { MIGRATIONS } from '../../../runtime/system/keyed-store/schema.postgres.ts';
-import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
-import { storedRecords } from '../../../runtime/system/keyed-store/stored-records.ts';
+import {
+  databaseOf,
+  openJournal,
+} from '../../../runtime/library/storage/journal/journal.sqlite.ts';
+import { importActors } from '../../../runtime/library/storage/postgres/import.postgres.ts';
+import { MIGRATIONS } from '../../../runtime/library/storage/postgres/schema.postgres.ts';
+import { openPostgresStore } from '../../../runtime/library/storage/postgres/store.postgres.ts';
+import { storedRecords } from '../../../runtime/library/storage/keyed/stored-records.ts';
 import { clusterOperationsSuite } from '../../compliance/cluster-operations.suite.ts';
 import { changesOf, clusterStoreSuite } from '../../compliance/cluster-store.suite.ts';
 import { fieldsAndLogSuite, loggedOrders } from '../../compliance/fields-and-log.suite.ts';

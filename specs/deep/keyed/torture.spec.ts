@@ -10,7 +10,7 @@ import { connect, createServer } from 'node:net';
 import pg from 'pg';
 import { describe, expect, it } from 'vitest';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
-import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
+import { openPostgresStore } from '../../../runtime/library/storage/postgres/store.postgres.ts';
 import { createOperations } from '../../../supervisor/keyed/admin/operations.ts';
 import { audit } from '../../support/keyed/audit.ts';
 import { ordersOf } from '../../support/keyed/shop.ts';

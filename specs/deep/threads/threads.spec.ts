@@ -1,7 +1,7 @@
 /** Children in real threads: what they share with all others, and what only a thread can do. */
 import { describe, expect, it } from 'vitest';
 import { setup, type Snapshot } from 'xstate';
-import { createThreads } from '../../../runtime/system/threads/threads.node.ts';
+import { createThreads } from '../../../runtime/library/threads/threads.node.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import {
   threadLogic,

@@ -1,7 +1,7 @@
 import { periodicMachine } from '../../../machines/background/periodic.machine.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { iff, when } from '../../support/model/invariants.ts';
-import { periodicModel } from '../../../runtime/charts/models/periodic-model.ts';
+import { periodicModel } from '../../../runtime/built-in-machines/models/periodic-model.ts';
 
 /** Whether `run` arrived during the run that ends with this step. */
 const wasRequested = (step): boolean => step.previous.on === 'run' && step.previous.was('running');

@@ -12,7 +12,7 @@ import {
   successfulRecoveryModel,
   stateguardModel,
   SUMMARY,
-} from '../../../runtime/charts/models/coordinator-models.ts';
+} from '../../../runtime/built-in-machines/models/coordinator-models.ts';
 
 const { EMPTY, ONLY_STORED, HELD, SUPERSEDED } = GUARD_VIEWS;
 

@@ -11,7 +11,7 @@ import {
   requesterModel,
   responderModel,
   syncModel,
-} from '../../../runtime/charts/models/gossip-models.ts';
+} from '../../../runtime/built-in-machines/models/gossip-models.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { given, has, iff, when } from '../../support/model/invariants.ts';
 

@@ -6,7 +6,7 @@ import {
   SESSION,
   available,
   delivery,
-} from '../../../runtime/charts/models/gossip-models.ts';
+} from '../../../runtime/built-in-machines/models/gossip-models.ts';
 
 const isValid = (message) => metaMessageSchema.safeParse(message).success;
 const session = { peer_id: PEER, session_id: SESSION, cursor: null };

@@ -9,7 +9,11 @@ import {
 } from '../../../machines/gossip/requester.machine.ts';
 import { ATTEMPTS_MAX, PAGES_MAX } from '../../../machines/gossip/session-limits.ts';
 import { hexList } from '../../support/field-cases.ts';
-import { available, idOf, requesterInput } from '../../../runtime/charts/models/gossip-models.ts';
+import {
+  available,
+  idOf,
+  requesterInput,
+} from '../../../runtime/built-in-machines/models/gossip-models.ts';
 
 type SentEvent = { readonly type: string; readonly output?: unknown };
 

@@ -5,8 +5,8 @@
 import { expect, it } from 'vitest';
 import { requesterMachine } from '../../../machines/gossip/requester.machine.ts';
 import { responderMachine } from '../../../machines/gossip/responder.machine.ts';
-import { requesterInput } from '../../../runtime/charts/models/gossip-models.ts';
-import { exploreTree } from '../../../runtime/charts/testing/index.ts';
+import { requesterInput } from '../../../runtime/built-in-machines/models/gossip-models.ts';
+import { exploreTree } from '../../../runtime/library/testing/index.ts';
 import { keyed } from '../../support/explore/saga.ts';
 
 const [REQUESTER, RESPONDER] = ['peers/requester', 'peers/responder/a'];

@@ -13,7 +13,7 @@ import {
 import { poolError } from '../../../machines/pool/errors.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { has, iff, when } from '../../support/model/invariants.ts';
-import { workerPoolModel } from '../../../runtime/charts/models/pool-model.ts';
+import { workerPoolModel } from '../../../runtime/built-in-machines/models/pool-model.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';
 
 const died: WorkerPoolFact = { type: 'worker.died', reason: 'exit code 1' };

@@ -1,6 +1,6 @@
 import { etcdMachine } from '../../../machines/servers/etcd.machine.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
-import { etcdModel } from '../../../runtime/charts/models/etcd-model.ts';
+import { etcdModel } from '../../../runtime/built-in-machines/models/etcd-model.ts';
 import { has, iff, when } from '../../support/model/invariants.ts';
 
 const WAITING = ['backingOff', 'waitingForDisk', 'damaged'];

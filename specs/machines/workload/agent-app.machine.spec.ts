@@ -12,10 +12,13 @@ import {
   SLOT,
   assignment,
   instanceRecord,
-} from '../../../runtime/charts/models/workload-samples.ts';
+} from '../../../runtime/built-in-machines/models/workload-samples.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { has, iff, when } from '../../support/model/invariants.ts';
-import { SERVED, agentAppModel } from '../../../runtime/charts/models/workload-models.ts';
+import {
+  SERVED,
+  agentAppModel,
+} from '../../../runtime/built-in-machines/models/workload-models.ts';
 import { contextAfter, timersAfter } from '../../support/model/steps.ts';
 
 const instancesOf = ({ active, candidate, standby }) =>

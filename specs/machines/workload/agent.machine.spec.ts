@@ -2,7 +2,7 @@ import { LEAVE_TIMEOUT_MS } from '../../../machines/workload/agent-app.machine.t
 import { agentMachine } from '../../../machines/workload/agent.machine.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { given, has, iff, when } from '../../support/model/invariants.ts';
-import { agentModel } from '../../../runtime/charts/models/workload-models.ts';
+import { agentModel } from '../../../runtime/built-in-machines/models/workload-models.ts';
 
 machineSuite(agentMachine, {
   ...agentModel,

@@ -17,7 +17,7 @@ import {
   SUBJECT,
   UNAVAILABLE,
   certificateModel,
-} from '../../../runtime/charts/models/certificate-model.ts';
+} from '../../../runtime/built-in-machines/models/certificate-model.ts';
 
 const FAILURES = ['error obtainCertificate', 'after OBTAIN_TIMEOUT_MS'];
 

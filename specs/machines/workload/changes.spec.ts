@@ -6,7 +6,7 @@ import {
   formatCommit,
   goodDeployments,
 } from '../../../machines/workload/changes.ts';
-import { DIGEST_A, DIGEST_B } from '../../../runtime/charts/models/workload-samples.ts';
+import { DIGEST_A, DIGEST_B } from '../../../runtime/built-in-machines/models/workload-samples.ts';
 
 const plan = { digest: DIGEST_B, version: '2.0.0', min: 1, max: 1, intent: 'run' };
 const last = { ...plan, digest: DIGEST_A, version: '1.0.0' };

@@ -1,7 +1,7 @@
 import { edgeMachine } from '../../../machines/workload/edge.machine.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { has, iff, when } from '../../support/model/invariants.ts';
-import { edgeModel } from '../../../runtime/charts/models/workload-models.ts';
+import { edgeModel } from '../../../runtime/built-in-machines/models/workload-models.ts';
 
 machineSuite(edgeMachine, {
   ...edgeModel,

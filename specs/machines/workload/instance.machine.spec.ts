@@ -1,10 +1,13 @@
 import { describe, expect, it } from 'vitest';
 import { DEFAULT_SETTINGS, reasonOf } from '../../../machines/workload/instance-rules.ts';
 import { instanceMachine } from '../../../machines/workload/instance.machine.ts';
-import { instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
+import { instanceRecord } from '../../../runtime/built-in-machines/models/workload-samples.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { given, has, iff, when, type Invariants } from '../../support/model/invariants.ts';
-import { PROCESS, instanceModel } from '../../../runtime/charts/models/workload-models.ts';
+import {
+  PROCESS,
+  instanceModel,
+} from '../../../runtime/built-in-machines/models/workload-models.ts';
 import { contextAfter, type Step } from '../../support/model/steps.ts';
 
 const wasAsked = (s) =>

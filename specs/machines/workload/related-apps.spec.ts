@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { withParentChanges, manifestFor } from '../../../machines/workload/related-apps.ts';
 import { inMemory, join } from '../../support/fabric-world.ts';
-import { DIGEST_A, DIGEST_B } from '../../../runtime/charts/models/workload-samples.ts';
+import { DIGEST_A, DIGEST_B } from '../../../runtime/built-in-machines/models/workload-samples.ts';
 
 const ONE = { min: 1, max: 1, strategy: 'blue_green' };
 const BROKEN = { code: 'MESH_ERR_INSTANCE_EXITED', message: 'It ended.' };

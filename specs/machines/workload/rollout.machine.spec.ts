@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { rolloutMachine } from '../../../machines/workload/rollout.machine.ts';
-import { SLOT, assignment } from '../../../runtime/charts/models/workload-samples.ts';
+import { SLOT, assignment } from '../../../runtime/built-in-machines/models/workload-samples.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { given, has, iff, when, type Invariants } from '../../support/model/invariants.ts';
-import { rolloutModel } from '../../../runtime/charts/models/workload-models.ts';
+import { rolloutModel } from '../../../runtime/built-in-machines/models/workload-models.ts';
 import { contextAfter } from '../../support/model/steps.ts';
 
 const OTHERS = {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { SyncFlows } from '../../../runtime/gossip/sync-flow.ts';
-import { listFlows } from '../../../runtime/inspector/flows.ts';
+import { listFlows } from '../../../runtime/library/inspector/flows.ts';
 
 it("SyncFlows marks a remote peer's steps as inferred, and ignores an unsolicited response", () => {
   const { report } = new SyncFlows({ snapshotOf: () => undefined }, 'gossip', { peerId: 'alice' });

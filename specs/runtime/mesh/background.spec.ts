@@ -1,7 +1,7 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { checkAll } from '../../../runtime/cli/commands/help/doctor-checks.ts';
-import { Recorder } from '../../../runtime/inspector/recorder/recorder.ts';
+import { Recorder } from '../../../runtime/library/inspector/recorder/recorder.ts';
 import { serveControl } from '../../../runtime/mesh/control/server.ts';
 import { startMesh } from '../../../runtime/mesh/mesh.ts';
 import { scratchPerSpec } from '../../support/scratch-per-spec.ts';

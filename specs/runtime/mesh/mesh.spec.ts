@@ -6,7 +6,7 @@ import { createProcesses } from '../../../runtime/workload/process/processes.exe
 import { systemRandom } from '../../../runtime/system/random.system.ts';
 import { homeIdOf } from '../../../runtime/system/home.ts';
 import { startMesh, type Mesh } from '../../../runtime/mesh/mesh.ts';
-import { readRecording } from '../../../runtime/inspector/recording/read-recording.ts';
+import { readRecording } from '../../../runtime/library/inspector/recording/read-recording.ts';
 import { processesOf } from '../../support/mesh/processes-of.ts';
 import { SAMPLE_SERVICE } from '../../support/processes-worlds.ts';
 import { until } from '../../support/until.ts';

@@ -15,7 +15,7 @@ import type { Coordinator } from '../../../runtime/coordinator/start-coordinator
 import { Secret } from '../../../actors/coordinator/secret.ts';
 import { connectMeshApi } from '../../../runtime/coordinator/rpc/client.ts';
 import { createLogger } from '../../../runtime/mesh/telemetry/logger.ts';
-import { Recorder } from '../../../runtime/inspector/recorder/recorder.ts';
+import { Recorder } from '../../../runtime/library/inspector/recorder/recorder.ts';
 import {
   found,
   pemBodyOf,

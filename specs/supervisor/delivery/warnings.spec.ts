@@ -1,6 +1,6 @@
 import { createMachine, sendTo } from 'xstate';
 import { describe, expect, it } from 'vitest';
-import { startTree } from '../../../runtime/start-tree.ts';
+import { startTree } from '../../../runtime/library/start-tree.ts';
 import { WARNINGS_MAX } from '../../../supervisor/delivery/warnings.ts';
 import { child } from '../../support/supervised.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { assign, createMachine, enqueueActions, sendTo } from 'xstate';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
-import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
+import { openJournal } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { DEAD_NOTES_MAX, LOADED_CHARS_MAX } from '../../../supervisor/durable/outbox.ts';
 import { afterCrash, contextOf, outcomeOf, poolOf, program } from '../../support/durable-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { assign, createMachine, forwardTo, sendParent, sendTo, setup } from 'xstate';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { shopOf } from '../../support/keyed/shop.ts';
 import { clusterWorld } from '../../support/keyed/world.ts';
 import { afterCrash, contextOf, program } from '../../support/durable-world.ts';

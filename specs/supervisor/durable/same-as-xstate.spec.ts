@@ -10,7 +10,7 @@ import {
   setup,
 } from 'xstate';
 import { describe, expect, it, vi } from 'vitest';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { fromEventJson } from '../../../supervisor/durable/plain-json.ts';
 import { reply } from '../../../supervisor/index.ts';
 import { afterCrash, contextOf, durable, poolOf, program } from '../../support/durable-world.ts';

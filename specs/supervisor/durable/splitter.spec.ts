@@ -1,10 +1,10 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { assign, createMachine, fromPromise, setup } from 'xstate';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { openJournal } from '../../../runtime/index.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
-import { databaseOf } from '../../../runtime/system/journal/journal.sqlite.ts';
-import { storedRecords } from '../../../runtime/system/keyed-store/stored-records.ts';
+import { databaseOf } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
+import { storedRecords } from '../../../runtime/library/storage/keyed/stored-records.ts';
 import { isConsistentSnapshot, notebook } from '../../support/keyed/notebook.ts';
 import { journalInMemory, problemsOf, shopOf } from '../../support/keyed/shop.ts';
 import { clusterWorld } from '../../support/keyed/world.ts';

@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import { axios } from 'acme-client';
 import { describe, expect, it } from 'vitest';
 import { assign, createMachine, fromPromise, sendTo, setup } from 'xstate';
-import { exploreTree, modelTests, startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { exploreTree, modelTests, startTestTree } from '../../../runtime/library/testing/index.ts';
 import { fromPlainJson, toPlainJson } from '../../../supervisor/durable/plain-json.ts';
 import { reply } from '../../../supervisor/index.ts';
 import { afterCrash, durable, program } from '../../support/durable-world.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { journalOperations } from '../../../runtime/system/journal/operations.ts';
+import { journalOperations } from '../../../runtime/library/storage/journal/operations.ts';
 import RECORDS from '../../support/durable/family-failures.json' with { type: 'json' };
 import { failingFamilies } from '../../support/durable/family-failures.ts';
 import { ACTOR, releases } from '../../support/durable/family.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { openSqliteStore } from '../../../runtime/system/keyed-store/store.sqlite.ts';
+import { openSqliteStore } from '../../../runtime/library/storage/sqlite/store.sqlite.ts';
 import { Backlog } from '../../../supervisor/keyed/backlog.ts';
 import { COUNTED_MAX } from '../../../supervisor/keyed/store.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';

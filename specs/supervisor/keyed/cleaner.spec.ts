@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { add, shopOf } from '../../support/keyed/shop.ts';
 
 const DAY = 24 * 3_600_000;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { add, itemsOf, shopOf } from '../../support/keyed/shop.ts';
 import { clusterWorld } from '../../support/keyed/world.ts';
 

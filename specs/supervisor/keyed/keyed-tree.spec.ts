@@ -9,9 +9,9 @@ import {
   toPromise,
   waitFor,
 } from 'xstate';
-import { modelTests, startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { modelTests, startTestTree } from '../../../runtime/library/testing/index.ts';
 import { startTree } from '../../../runtime/index.ts';
-import { databaseOf } from '../../../runtime/system/journal/journal.sqlite.ts';
+import { databaseOf } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { slotOf } from '../../../supervisor/keyed/kind.ts';
 import { createTree } from '../../../supervisor/index.ts';
 import {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { loggedOrders } from '../../compliance/fields-and-log.suite.ts';
 import { add, faultyShopOf, shopOf } from '../../support/keyed/shop.ts';
 import { clusterWorld } from '../../support/keyed/world.ts';

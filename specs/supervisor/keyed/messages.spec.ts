@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { assign, createMachine, sendTo } from 'xstate';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { WARNINGS_MAX } from '../../../supervisor/delivery/warnings.ts';
 import { add, itemsOf, orderOf, ordersOf, shopOf } from '../../support/keyed/shop.ts';
 

@@ -1,6 +1,6 @@
 /** What only keyed actors add to `specs/compliance/outcomes.suite.ts`. */
 import { expect, it } from 'vitest';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { releaseKey } from '../../../supervisor/keyed/admin/operations-store.ts';
 import { add, itemsOf, shopOf } from '../../support/keyed/shop.ts';
 import { clusterWorld } from '../../support/keyed/world.ts';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { ordersOf } from '../../support/keyed/shop.ts';
 import { releaseOf } from '../../support/keyed/stuck-orders.ts';
 

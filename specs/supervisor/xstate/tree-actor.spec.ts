@@ -15,7 +15,7 @@ import {
 } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { RESULTS_MAX, RESULTS_MIN, RESULT_MS } from '../../../supervisor/xstate/tree-actor.ts';
-import { startTree } from '../../../runtime/start-tree.ts';
+import { startTree } from '../../../runtime/library/start-tree.ts';
 import { scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
 import { SupervisedWorld, child, typesOf } from '../../support/supervised.ts';

@@ -1,7 +1,7 @@
 /** Wraps machines in parents, and runs one release after another on the same journal. */
 import { assign, createMachine, forwardTo, sendTo, setup, spawnChild } from 'xstate';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
-import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
+import { openJournal } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { VirtualClock } from '../virtual-clock.ts';
 
 export const ACTOR = 'app/a/1';

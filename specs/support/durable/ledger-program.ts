@@ -6,7 +6,7 @@
 import { createInterface } from 'node:readline';
 import { assign, setup } from 'xstate';
 import { unboundAction } from '../../../machines/kernel/unbound.ts';
-import { startTree } from '../../../runtime/start-tree.ts';
+import { startTree } from '../../../runtime/library/start-tree.ts';
 
 const [journal = '', accountsText = '3'] = process.argv.slice(2);
 const accounts = Number(accountsText);

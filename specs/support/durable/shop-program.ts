@@ -6,7 +6,7 @@ import { readFileSync, writeSync } from 'node:fs';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { fromPromise, waitFor } from 'xstate';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
-import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
+import { openJournal } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { createTree } from '../../../supervisor/create-tree.ts';
 import { SEAT_CENTS, orderMachine, stockMachine } from '../../examples/ticket-shop/machines.ts';
 import { seeded } from '../seeded.ts';

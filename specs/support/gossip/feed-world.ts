@@ -7,7 +7,7 @@ import { createPeerApi } from '../../../runtime/gossip/peer/peer-api.ts';
 import { tailOf } from '../../../runtime/gossip/peer/rows.ts';
 import { peerPaths } from '../../../runtime/gossip/peer/peer-home.ts';
 import { OwnKeys } from '../../../runtime/gossip/signer.ts';
-import { serveFeed, type FeedOptions } from '../../../runtime/inspector/feed/feed-server.ts';
+import { serveFeed, type FeedOptions } from '../../../runtime/dashboard/feed/feed-server.ts';
 import type { FeedSource, PeerApi } from '../../../runtime/gossip/peer/peer-control.ts';
 import { scratch } from '../scratch.ts';
 

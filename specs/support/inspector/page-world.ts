@@ -3,10 +3,10 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { assign, createMachine } from 'xstate';
 import type { Browser, Page } from 'playwright-core';
-import { startInspector } from '../../../runtime/inspector/inspector.ts';
-import type { InspectorOptions } from '../../../runtime/inspector/inspector.types.ts';
-import type { InspectorSources } from '../../../runtime/inspector/session.ts';
-import { startTree } from '../../../runtime/start-tree.ts';
+import { startInspector } from '../../../runtime/library/inspector/inspector.ts';
+import type { InspectorOptions } from '../../../runtime/library/inspector/inspector.types.ts';
+import type { InspectorSources } from '../../../runtime/library/inspector/session.ts';
+import { startTree } from '../../../runtime/library/start-tree.ts';
 import { openPage } from '../browser.ts';
 
 /** Opens, closes, is locked only with a key, and breaks when it is slammed. */

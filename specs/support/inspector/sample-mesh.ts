@@ -5,8 +5,8 @@ import type {
   PolicyEntry,
 } from '../../../runtime/coordinator/coordinator-view.ts';
 import type { AppStatus, CertificateView } from '../../../runtime/workload/mesh-status.ts';
-import type { FeedMessage } from '../../../runtime/inspector/ui/feed/wire.types.ts';
-import type { MeshSource, MeshUsage } from '../../../runtime/inspector/views/mesh-source.types.ts';
+import type { FeedMessage } from '../../../runtime/dashboard/ui/feed/wire.types.ts';
+import type { MeshSource, MeshUsage } from '../../../runtime/dashboard/views/mesh-source.types.ts';
 import type { AppLogLine } from '../../../runtime/workload/logs/app-log.ts';
 import { createFakeMesh, type FakeMesh } from '../control/fake-mesh.ts';
 import { DIGEST_1, DIGEST_2, EPOCH_MS, deploymentOf, planOf } from '../control/records.ts';

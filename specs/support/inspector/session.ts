@@ -1,6 +1,6 @@
 /** What a page does with the address that it was invited by. */
 import { randomBytes } from 'node:crypto';
-import { protocolsOf } from '../../../runtime/inspector/ui/session-protocols.ts';
+import { protocolsOf } from '../../../runtime/library/inspector/ui/session-protocols.ts';
 
 /** The headers of a request that brings the session. */
 export const bearer = (session: string) => ({ authorization: `Bearer ${session}` });

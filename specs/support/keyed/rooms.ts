@@ -3,7 +3,7 @@ import pg from 'pg';
 import { assign, createMachine } from 'xstate';
 import { z } from 'zod';
 import { expose, keyed, startTree } from '../../../runtime/actors.ts';
-import { connect } from '../../../runtime/live/client.ts';
+import { connect } from '../../../runtime/library/live/client.ts';
 import { startPostgres } from '../postgres.ts';
 
 const crash = assign(() => {

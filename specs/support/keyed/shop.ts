@@ -1,7 +1,7 @@
 /** A keyed actor that can do a little of everything, and its tree. */
 import { assign, fromPromise, sendTo, setup } from 'xstate';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
-import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
+import { openJournal } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { reply } from '../../../supervisor/index.ts';
 
 export const orderOf = ({

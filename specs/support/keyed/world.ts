@@ -1,7 +1,10 @@
 /** Processes that share a store in memory, on one virtual clock. Each can be killed, paused, cut off, and left reading from a former primary. */
 import { isDeepStrictEqual } from 'node:util';
-import { databaseOf, openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
-import { openSqliteStore } from '../../../runtime/system/keyed-store/store.sqlite.ts';
+import {
+  databaseOf,
+  openJournal,
+} from '../../../runtime/library/storage/journal/journal.sqlite.ts';
+import { openSqliteStore } from '../../../runtime/library/storage/sqlite/store.sqlite.ts';
 import { createKeyedTree } from '../../../supervisor/keyed/keyed-tree.ts';
 import { seeded } from '../seeded.ts';
 import { VirtualClock } from '../virtual-clock.ts';

@@ -5,8 +5,8 @@ import {
   exploreMachine,
   type EdgePath,
   type ModelOptions,
-} from '../../../runtime/charts/testing/model-paths.ts';
-import { takenBy } from '../../../runtime/charts/testing/model-coverage.ts';
+} from '../../../runtime/library/testing/model-paths.ts';
+import { takenBy } from '../../../runtime/library/testing/model-coverage.ts';
 
 export interface Chosen<TMachine extends AnyStateMachine> {
   readonly path: EdgePath<TMachine>;

@@ -15,7 +15,7 @@ import {
   stateName,
   type Model,
   type ModelOptions,
-} from '../../../runtime/charts/testing/model-paths.ts';
+} from '../../../runtime/library/testing/model-paths.ts';
 
 /** An action as XState hands it over for execution. Effects and timers are actions, too. */
 interface Action {

@@ -8,9 +8,9 @@ import {
   type InspectionEvent,
 } from 'xstate';
 import { stateText } from '../../../supervisor/describe.ts';
-import { inputOf, type EdgePath } from '../../../runtime/charts/testing/model-paths.ts';
+import { inputOf, type EdgePath } from '../../../runtime/library/testing/model-paths.ts';
 import { VirtualClock, settle } from '../virtual-clock.ts';
-import { transitionIdOf } from '../../../runtime/charts/chart.ts';
+import { transitionIdOf } from '../../../runtime/library/charts/chart.ts';
 import { Gates } from './gates.ts';
 
 /** A machine with its real bindings, on fake ports. */

@@ -15,7 +15,7 @@ import {
   edgePaths,
   exploreMachine,
   stateName,
-} from '../../../runtime/charts/testing/model-paths.ts';
+} from '../../../runtime/library/testing/model-paths.ts';
 
 interface DoorContext {
   readonly opened: number;

@@ -18,7 +18,7 @@ import {
   stateName,
   type Model,
   type ModelOptions,
-} from '../../../runtime/charts/testing/model-paths.ts';
+} from '../../../runtime/library/testing/model-paths.ts';
 import type { Graph } from './invariants.ts';
 
 /** Excuses, by state name as in `a.b`: each says why. */

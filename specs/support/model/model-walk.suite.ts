@@ -6,12 +6,12 @@
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import type { AnyMachineSnapshot, AnyStateMachine, ContextFrom } from 'xstate';
-import { ModelCoverage } from '../../../runtime/charts/testing/model-coverage.ts';
+import { ModelCoverage } from '../../../runtime/library/testing/model-coverage.ts';
 import {
   exploreMachine,
   type EdgePath,
   type ModelOptions,
-} from '../../../runtime/charts/testing/model-paths.ts';
+} from '../../../runtime/library/testing/model-paths.ts';
 import { chartTransitions } from './recording-transitions.ts';
 import { Lane, type WalkOptions } from './lane.ts';
 

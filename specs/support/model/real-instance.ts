@@ -7,7 +7,7 @@ import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import type { InstanceContext, PreparedFiles } from '../../../machines/workload/instance-rules.ts';
 import type { instanceMachine } from '../../../machines/workload/instance.machine.ts';
 import { stateText } from '../../../supervisor/describe.ts';
-import { instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
+import { instanceRecord } from '../../../runtime/built-in-machines/models/workload-samples.ts';
 import { leavesAt, type Chosen } from './covering-paths.ts';
 import { Gates } from './gates.ts';
 import { recordingTransitions } from './recording-transitions.ts';

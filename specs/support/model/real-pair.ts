@@ -15,14 +15,14 @@ import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { systemRandom } from '../../../runtime/system/random.system.ts';
 import { stateText } from '../../../supervisor/describe.ts';
 import { createTree, type Tree } from '../../../supervisor/index.ts';
-import { SLOT, assignment } from '../../../runtime/charts/models/workload-samples.ts';
+import { SLOT, assignment } from '../../../runtime/built-in-machines/models/workload-samples.ts';
 import { leavesAt, type Chosen } from './covering-paths.ts';
 import { Gates } from './gates.ts';
 
 import { recordingTransitions } from './recording-transitions.ts';
 import { RealWorld } from './real-world.ts';
 import { until } from '../until.ts';
-import { suffixOf } from '../../../runtime/charts/models/workload-models.ts';
+import { suffixOf } from '../../../runtime/built-in-machines/models/workload-models.ts';
 
 /** Transitions that real actors took, by machine. */
 export interface TakenForReal {

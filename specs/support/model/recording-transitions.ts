@@ -1,6 +1,6 @@
 /** Which transitions of a chart are taken, by a machine in any system. */
 import type { AnyActorScope, AnyMachineSnapshot, AnyStateMachine, InspectionEvent } from 'xstate';
-import { chartOf, statesOf, transitionIdOf } from '../../../runtime/charts/chart.ts';
+import { chartOf, statesOf, transitionIdOf } from '../../../runtime/library/charts/chart.ts';
 
 type Note = (transition: string) => void;
 

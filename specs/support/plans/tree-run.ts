@@ -1,6 +1,6 @@
 /** Runs a machine with `createActor` and in each kind of tree, and records what a user can observe. */
 import { createActor, type AnyActorLogic, type AnyMachineSnapshot } from 'xstate';
-import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { familyOf } from '../../../supervisor/durable/releases/chart.ts';
 import { planned } from '../../../supervisor/plans/planned-machine.ts';
 import { MemoryJournal } from '../memory-journal.ts';

@@ -12,7 +12,7 @@ import {
   eventsIn,
   type Model,
   type ModelOptions,
-} from '../../../runtime/charts/testing/model-paths.ts';
+} from '../../../runtime/library/testing/model-paths.ts';
 
 type Take = (snapshot: AnyMachineSnapshot, event: EventObject, scope: never) => AnyMachineSnapshot;
 

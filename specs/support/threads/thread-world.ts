@@ -1,6 +1,6 @@
 /** Trees with children in real threads. */
 import type { EventObject } from 'xstate';
-import { startTree, type StartTreeOptions } from '../../../runtime/start-tree.ts';
+import { startTree, type StartTreeOptions } from '../../../runtime/library/start-tree.ts';
 import {
   threadLogic,
   type ChildSpec,

@@ -68,23 +68,23 @@ const IMPORT_TABLE: readonly ImportRow[] = [
   {
     from: WORKER,
     paths: ['runtime/system/', 'runtime/workload/spore/', 'machines/'],
-    types: ['actors/', 'runtime/charts/'],
+    types: ['actors/', 'runtime/library/charts/'],
     packages: ['node:', ANYTHING],
   },
   {
     from: /^runtime\/inspector\/ui\//,
     // What a chart says, and how large its texts are, is told once, for every picture of it.
     paths: [
-      'runtime/inspector/ui/',
-      'runtime/charts/chart.ts',
-      'runtime/charts/geometry.ts',
-      'runtime/charts/layout/',
-      'runtime/charts/mermaid.ts',
+      'runtime/library/inspector/ui/',
+      'runtime/library/charts/chart.ts',
+      'runtime/library/charts/geometry.ts',
+      'runtime/library/charts/layout/',
+      'runtime/library/charts/mermaid.ts',
     ],
     types: [
       'machines/',
       'supervisor/keyed/keyed.types.ts',
-      'runtime/charts/',
+      'runtime/library/charts/',
       'runtime/coordinator/',
       'runtime/gossip/',
       'runtime/system/flows/flow.types.ts',
@@ -98,9 +98,9 @@ const IMPORT_TABLE: readonly ImportRow[] = [
     paths: [
       'machines/',
       'supervisor/',
-      'runtime/charts/',
-      'runtime/system/keyed-store/',
-      'runtime/system/journal/',
+      'runtime/library/charts/',
+      'runtime/library/storage/keyed/',
+      'runtime/library/storage/journal/',
     ],
     types: [],
     packages: ['node:', ANYTHING],

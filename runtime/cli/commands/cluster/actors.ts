@@ -5,7 +5,7 @@ import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import { BATCH_MAX } from '../../../../supervisor/keyed/store.ts';
 import type { ActorFilter, CommandReport, Repair } from '../../../../supervisor/index.ts';
-import type { ClusterClient } from '../../../system/keyed-store/file-requests.ts';
+import type { ClusterClient } from '../../../library/storage/keyed/file-requests.ts';
 import { prepareToActAsOwner } from '../../act-as-owner.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';

@@ -1,6 +1,6 @@
 /** Sends the calls of a `mesh cluster` command to the mesh, which opens the journal of `--app`. */
 import { connectControl } from '../../../mesh/control/client.ts';
-import type { ClusterClient } from '../../../system/keyed-store/file-requests.ts';
+import type { ClusterClient } from '../../../library/storage/keyed/file-requests.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';

@@ -2,9 +2,9 @@
 import { dirname } from 'node:path';
 import { once } from '../../../../supervisor/keyed/loop.ts';
 import type { ClusterOverview, Journal, KeyedActorView } from '../../../../supervisor/index.ts';
-import { importActors } from '../../../system/keyed-store/import.postgres.ts';
-import { databaseOf } from '../../../system/journal/journal.sqlite.ts';
-import { storedFormerPaths } from '../../../system/orphans/outline.ts';
+import { importActors } from '../../../library/storage/postgres/import.postgres.ts';
+import { databaseOf } from '../../../library/storage/journal/journal.sqlite.ts';
+import { storedFormerPaths } from '../../../library/storage/orphans/outline.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';

@@ -7,13 +7,13 @@ import { findActors, overviewOf } from '../../../../supervisor/keyed/records.ts'
 import type { ClusterStore } from '../../../../supervisor/keyed/store.ts';
 import type { Journal } from '../../../../supervisor/index.ts';
 import { systemClock } from '../../../system/clock.system.ts';
-import { requestClient, type ClusterClient } from '../../../system/keyed-store/file-requests.ts';
+import { requestClient, type ClusterClient } from '../../../library/storage/keyed/file-requests.ts';
 import {
   postgresJournal,
   type PostgresJournal,
-} from '../../../system/keyed-store/postgres-journal.ts';
-import { openPostgresStore } from '../../../system/keyed-store/store.postgres.ts';
-import { openSqliteStore } from '../../../system/keyed-store/store.sqlite.ts';
+} from '../../../library/storage/postgres/postgres-journal.ts';
+import { openPostgresStore } from '../../../library/storage/postgres/store.postgres.ts';
+import { openSqliteStore } from '../../../library/storage/sqlite/store.sqlite.ts';
 import { actAsOwner } from '../../act-as-owner.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';

@@ -1,5 +1,5 @@
 import { startPeer } from '../../../gossip/peer/start-peer.ts';
-import { createFeed } from '../../../inspector/feed/feed.ts';
+import { createFeed } from '../../../dashboard/feed/feed.ts';
 import { serveTree } from '../../../mesh/control/standalone.ts';
 import { createLogger } from '../../../mesh/telemetry/logger.ts';
 import type { Run } from '../../command.ts';

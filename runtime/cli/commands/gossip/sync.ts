@@ -35,7 +35,7 @@ export const run: Run = async (invocation) => {
     const all = await settings();
     const [{ startPeer }, { createFeed }] = await Promise.all([
       import('../../../gossip/peer/start-peer.ts'),
-      import('../../../inspector/feed/feed.ts'),
+      import('../../../dashboard/feed/feed.ts'),
     ]);
     const own = await startPeer({
       createFeed,

@@ -8,9 +8,9 @@ import {
   journalOperations,
   type EditedActor,
   type JournalOperations,
-} from '../../../system/journal/operations.ts';
-import { databaseOf } from '../../../system/journal/journal.sqlite.ts';
-import { storedFormerPaths } from '../../../system/orphans/outline.ts';
+} from '../../../library/storage/journal/operations.ts';
+import { databaseOf } from '../../../library/storage/journal/journal.sqlite.ts';
+import { storedFormerPaths } from '../../../library/storage/orphans/outline.ts';
 import { actAsOwner, prepareToActAsOwner } from '../../act-as-owner.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';

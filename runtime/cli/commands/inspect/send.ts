@@ -1,5 +1,5 @@
 import { stat } from 'node:fs/promises';
-import type { SendRequest } from '../../../inspector/inspectors.ts';
+import type { SendRequest } from '../../../library/inspector/inspectors.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { plainJson, readSavedText } from '../../../system/saved-text.ts';
 import type { Run } from '../../command.ts';

@@ -7,7 +7,10 @@ import type { Supervision } from '../../../../actors/workload/ports/supervision.
 import { agentMachine } from '../../../../machines/workload/agent.machine.ts';
 import type { Assignment } from '../../../../machines/workload/plan.ts';
 import { modelWalk } from '../../../support/model/model-walk.suite.ts';
-import { SERVED, agentModel } from '../../../../runtime/charts/models/workload-models.ts';
+import {
+  SERVED,
+  agentModel,
+} from '../../../../runtime/built-in-machines/models/workload-models.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
 
 type Down = Parameters<Supervision['watch']>[1];

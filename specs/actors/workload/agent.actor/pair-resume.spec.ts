@@ -14,7 +14,7 @@ import {
   SLOT,
   assignment,
   instanceRecord,
-} from '../../../../runtime/charts/models/workload-samples.ts';
+} from '../../../../runtime/built-in-machines/models/workload-samples.ts';
 
 const PATH = 'mesh/agents/node-1/hello';
 

@@ -12,7 +12,10 @@ import { DEFAULT_SETTINGS } from '../../../../machines/workload/instance-rules.t
 import type { Gates } from '../../../support/model/gates.ts';
 import type { Walker } from '../../../support/model/lane.ts';
 import { modelWalk } from '../../../support/model/model-walk.suite.ts';
-import { agentAppModel, suffixOf } from '../../../../runtime/charts/models/workload-models.ts';
+import {
+  agentAppModel,
+  suffixOf,
+} from '../../../../runtime/built-in-machines/models/workload-models.ts';
 
 type Down = Parameters<Supervision['watch']>[1];
 

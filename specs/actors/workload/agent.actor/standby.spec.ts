@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { DEFAULT_SETTINGS } from '../../../../machines/workload/instance-rules.ts';
 import { planRequest } from '../../../support/fabric-world.ts';
-import { DIGEST_B } from '../../../../runtime/charts/models/workload-samples.ts';
+import { DIGEST_B } from '../../../../runtime/built-in-machines/models/workload-samples.ts';
 import { playedFiles, playedWorkload } from '../../../support/workload-tree.ts';
 
 const { stableMs } = DEFAULT_SETTINGS;

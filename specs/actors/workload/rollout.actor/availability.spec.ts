@@ -2,7 +2,10 @@ import { describe, expect, it } from 'vitest';
 import { initialTransition, transition } from 'xstate';
 import { rolloutMachine } from '../../../../machines/workload/rollout.machine.ts';
 import { planRequest, slotReport } from '../../../support/fabric-world.ts';
-import { DIGEST_A, DIGEST_B } from '../../../../runtime/charts/models/workload-samples.ts';
+import {
+  DIGEST_A,
+  DIGEST_B,
+} from '../../../../runtime/built-in-machines/models/workload-samples.ts';
 import { playedFiles, playedWorkload } from '../../../support/workload-tree.ts';
 
 /** Replaces three instances. `modeOf` gives the sample mode of the nth new instance. */

@@ -14,7 +14,7 @@ describe('releaseFiles', () => {
           'bin/mesh',
           'lib/package.json',
           'lib/runtime/cli/main.ts',
-          'lib/runtime/inspector/dist/index.html',
+          'lib/runtime/library/inspector/dist/index.html',
           'lib/node_modules/xstate/package.json',
         ]),
       );

@@ -15,7 +15,7 @@ import { createTree } from '../../../../supervisor/index.ts';
 import { inMemory, join, planRequest, slotReport } from '../../../support/fabric-world.ts';
 import { seededRandom } from '../../../support/supervised.ts';
 import { until } from '../../../support/until.ts';
-import { DIGEST_B } from '../../../../runtime/charts/models/workload-samples.ts';
+import { DIGEST_B } from '../../../../runtime/built-in-machines/models/workload-samples.ts';
 
 const { secretKey } = nacl.sign.keyPair.fromSeed(new Uint8Array(32).fill(5));
 const reason = {

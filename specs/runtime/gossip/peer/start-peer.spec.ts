@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { existsSync, statSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { createFeed } from '../../../../runtime/inspector/feed/feed.ts';
+import { createFeed } from '../../../../runtime/dashboard/feed/feed.ts';
 import { startPeer, type PeerOptions } from '../../../../runtime/gossip/peer/start-peer.ts';
 import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
 import {

@@ -8,8 +8,11 @@ import {
   certificateWarnings,
 } from '../../../../runtime/mesh/certificates/certificate-view.ts';
 import type { MeshParts } from '../../../../runtime/mesh/compose.ts';
-import { INSTALLED, SUBJECT } from '../../../../runtime/charts/models/certificate-model.ts';
-import { instanceRecord } from '../../../../runtime/charts/models/workload-samples.ts';
+import {
+  INSTALLED,
+  SUBJECT,
+} from '../../../../runtime/built-in-machines/models/certificate-model.ts';
+import { instanceRecord } from '../../../../runtime/built-in-machines/models/workload-samples.ts';
 
 const NONE: CertificateContext = {
   subject: SUBJECT,

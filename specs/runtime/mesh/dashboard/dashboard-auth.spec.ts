@@ -1,8 +1,8 @@
 /** The way in to the page at a host of its own, as a browser goes it. Passkeys are proved in a browser. */
 import { describe, expect, it, beforeEach } from 'vitest';
-import { createApp } from '../../../../runtime/inspector/server/app.ts';
-import { Recordings } from '../../../../runtime/inspector/server/recordings.ts';
-import { Rows } from '../../../../runtime/inspector/server/rows.ts';
+import { createApp } from '../../../../runtime/library/inspector/server/app.ts';
+import { Recordings } from '../../../../runtime/library/inspector/server/recordings.ts';
+import { Rows } from '../../../../runtime/library/inspector/server/rows.ts';
 import { Logins } from '../../../../runtime/mesh/dashboard/logins.ts';
 import { DashboardAuth } from '../../../../runtime/mesh/dashboard/dashboard-auth.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';

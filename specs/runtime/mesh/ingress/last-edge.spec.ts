@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { gatedUrl } from '../../../../machines/workload/gate.schema.ts';
-import { instanceRecord } from '../../../../runtime/charts/models/workload-samples.ts';
+import { instanceRecord } from '../../../../runtime/built-in-machines/models/workload-samples.ts';
 import { RoutingTable } from '../../../../runtime/edge/routing-table.ts';
 import { LastEdge } from '../../../../runtime/mesh/ingress/last-edge.ts';
 import { endpointOf, inMemory, join, planRequest } from '../../../support/fabric-world.ts';

@@ -4,7 +4,7 @@ import { failureOf, wasInterrupted } from '../../../../runtime/mesh/jobs/job-his
 import { JOBS, jobsWorld } from '../../../support/jobs-world.ts';
 import { until } from '../../../support/until.ts';
 import { settle } from '../../../support/virtual-clock.ts';
-import { DIGEST_B } from '../../../../runtime/charts/models/workload-samples.ts';
+import { DIGEST_B } from '../../../../runtime/built-in-machines/models/workload-samples.ts';
 
 const STARTED = { startedAt: expect.any(String) };
 const childrenOf = ({ tree }) => tree.whichChildren(JOBS).map(({ id }) => id);

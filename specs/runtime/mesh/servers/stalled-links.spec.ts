@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { VirtualClock } from '../../../../runtime/charts/testing/virtual-clock.ts';
+import { VirtualClock } from '../../../../runtime/library/testing/virtual-clock.ts';
 import { StalledLinks } from '../../../../runtime/mesh/servers/stalled-links.ts';
 
 /** A route answers after a number of milliseconds, or it `hangs` or `closes`. */

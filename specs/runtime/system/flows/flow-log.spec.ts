@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { listFlows, waitForFlow } from '../../../../runtime/inspector/flows.ts';
+import { listFlows, waitForFlow } from '../../../../runtime/library/inspector/flows.ts';
 import { FlowRecord } from '../../../../runtime/system/flows/flow-log.ts';
 
 const source = { snapshotOf: () => undefined };

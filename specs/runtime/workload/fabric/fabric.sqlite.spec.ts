@@ -24,7 +24,7 @@ import {
   DIGEST_A,
   DIGEST_B,
   instanceRecord,
-} from '../../../../runtime/charts/models/workload-samples.ts';
+} from '../../../../runtime/built-in-machines/models/workload-samples.ts';
 import { thrownBy } from '../../../support/thrown-code.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 

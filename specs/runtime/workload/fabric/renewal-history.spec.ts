@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { BY_RENEWAL } from '../../../../machines/workload/certificate-rules.ts';
 import { HISTORY_PER_APP_MAX } from '../../../../runtime/workload/fabric/limits.ts';
 import { inMemory, join, planRequest } from '../../../support/fabric-world.ts';
-import { DIGEST_B } from '../../../../runtime/charts/models/workload-samples.ts';
+import { DIGEST_B } from '../../../../runtime/built-in-machines/models/workload-samples.ts';
 
 it(
   "an app's history retains its versions through months of restarts for certificate renewals",

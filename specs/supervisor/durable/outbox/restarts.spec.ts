@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { createMachine, enqueueActions, fromCallback, fromTransition } from 'xstate';
-import { startTestTree } from '../../../../runtime/charts/testing/index.ts';
-import { openJournal } from '../../../../runtime/system/journal/journal.sqlite.ts';
+import { startTestTree } from '../../../../runtime/library/testing/index.ts';
+import { openJournal } from '../../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { add, orderOf, shopOf } from '../../../support/keyed/shop.ts';
 import {
   afterCrash,

@@ -1,6 +1,6 @@
 /** A rename must be invisible: the same transitions and calls at the same times as after a plain restart. */
 import { describe, expect, it } from 'vitest';
-import { checkRelease, savedRelease } from '../../../../runtime/charts/testing/index.ts';
+import { checkRelease, savedRelease } from '../../../../runtime/library/testing/index.ts';
 import { afterCrash, durable, program } from '../../../support/durable-world.ts';
 import { MemoryJournal } from '../../../support/memory-journal.ts';
 import {

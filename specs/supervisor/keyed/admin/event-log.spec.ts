@@ -1,5 +1,5 @@
 import { beforeEach, expect, it } from 'vitest';
-import { startTestTree } from '../../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../../runtime/library/testing/index.ts';
 import {
   NO_OPTIONS,
   fieldsAndLogSuite,

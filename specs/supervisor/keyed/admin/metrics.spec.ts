@@ -1,5 +1,5 @@
 import { expect, it, vi } from 'vitest';
-import { startTestTree } from '../../../../runtime/charts/testing/index.ts';
+import { startTestTree } from '../../../../runtime/library/testing/index.ts';
 import { stateCounts, forgetCounts } from '../../../../supervisor/keyed/admin/state-counts.ts';
 import { PARKED_OFFSET } from '../../../../supervisor/keyed/store.ts';
 import { formatMetric } from '../../../../supervisor/metric-text.ts';

@@ -1,0 +1,154 @@
+/** Looks up machines: built-in ones by name, and any others by module path. */
+import type { AnyStateMachine } from 'xstate';
+import { chartError } from '../library/charts/errors.ts';
+import { loadModule, machinesOfModule } from '../library/charts/load-module.ts';
+import type { ModelOptions } from '../library/testing/model-paths.ts';
+
+interface CatalogRow {
+  readonly summary: string;
+  readonly load: () => Promise<AnyStateMachine>;
+}
+
+/** The built-in machines by id. Each is loaded on demand. */
+export const MACHINES: Readonly<Record<string, CatalogRow>> = {
+  agent: {
+    summary: 'an agent: joins, sends heartbeats and runs an agent/app pair per slot',
+    load: async () => (await import('../../machines/workload/agent.machine.ts')).agentMachine,
+  },
+  'agent-app': {
+    summary: 'the agent/app pair: launches, switches, respawns, reverts',
+    load: async () =>
+      (await import('../../machines/workload/agent-app.machine.ts')).agentAppMachine,
+  },
+  certificate: {
+    summary: 'a mesh certificate: requests, renews at half its lifetime, retries',
+    load: async () =>
+      (await import('../../machines/workload/certificate.machine.ts')).certificateMachine,
+  },
+  'coordinator-front': {
+    summary: "a Coordinator's listener: gets a certificate, announces itself, drains",
+    load: async () =>
+      (await import('../../machines/coordinator/coordinator-front.machine.ts'))
+        .coordinatorFrontMachine,
+  },
+  edge: {
+    summary: 'the reverse proxy: listens, tracks endpoints, drains',
+    load: async () => (await import('../../machines/workload/edge.machine.ts')).edgeMachine,
+  },
+  etcd: {
+    summary: "a server's etcd process: adopted, restarted, reported as down or damaged",
+    load: async () => (await import('../../machines/servers/etcd.machine.ts')).etcdMachine,
+  },
+  inbox: {
+    summary: 'incoming gossip messages: lease, handle, acknowledge',
+    load: async () => (await import('../../machines/gossip/inbox.machine.ts')).inboxMachine,
+  },
+  instance: {
+    summary: 'one OS process: start, probe, serve, drain, stop',
+    load: async () => (await import('../../machines/workload/instance.machine.ts')).instanceMachine,
+  },
+  outbox: {
+    summary: 'outgoing gossip messages and their retries',
+    load: async () => (await import('../../machines/gossip/outbox.machine.ts')).outboxMachine,
+  },
+  periodic: {
+    summary: 'a background task: waits, runs and times out',
+    load: async () =>
+      (await import('../../machines/background/periodic.machine.ts')).periodicMachine,
+  },
+  recovery: {
+    summary: 'a Coordinator that recovers its state from peers',
+    load: async () =>
+      (await import('../../machines/coordinator/recovery.machine.ts')).recoveryMachine,
+  },
+  requester: {
+    summary: 'an outgoing sync session: requests missing messages from a peer',
+    load: async () => (await import('../../machines/gossip/requester.machine.ts')).requesterMachine,
+  },
+  responder: {
+    summary: "an incoming sync session: answers a peer's requests",
+    load: async () => (await import('../../machines/gossip/responder.machine.ts')).responderMachine,
+  },
+  rollout: {
+    summary: 'one deployment: verify, switch or roll back',
+    load: async () => (await import('../../machines/workload/rollout.machine.ts')).rolloutMachine,
+  },
+  stateguard: {
+    summary: 'decides whether a Coordinator can serve a request in its current state',
+    load: async () =>
+      (await import('../../machines/coordinator/stateguard.machine.ts')).stateguardMachine,
+  },
+  supervisor: {
+    summary: 'the lifecycle of a supervisor',
+    load: async () => (await import('../../supervisor/supervisor.machine.ts')).supervisorMachine,
+  },
+  sync: {
+    summary: 'schedules sync sessions with peers',
+    load: async () => (await import('../../machines/gossip/sync.machine.ts')).syncMachine,
+  },
+  'worker-pool': {
+    summary: 'worker threads for hashes, signatures and archives',
+    load: async () =>
+      (await import('../../machines/pool/worker-pool.machine.ts')).workerPoolMachine,
+  },
+};
+
+/** Machine names from earlier releases, with the reason why each no longer exists. */
+const FORMER: Readonly<Record<string, string>> = {
+  'mesh-cert': 'it is now plain code, not a machine',
+  planner: 'it was renamed to deployment-controller and is now plain code',
+  target: 'it is now plain code, not a machine',
+};
+
+/** Whether `name` is a module path rather than the name of a built-in machine. */
+export const looksLikePath = (name: string): boolean => /\/|\.[cm]?[jt]sx?(#|$)/.test(name);
+
+/**
+ * Finds a machine by its name in MACHINES, or by `PATH` or `PATH#EXPORT` relative to the working
+ * directory. Throws MESH_ERR_CHART_UNKNOWN or MESH_ERR_CHART_MODULE.
+ */
+export async function findMachine(name: string): Promise<AnyStateMachine> {
+  const row = Object.hasOwn(MACHINES, name) ? MACHINES[name] : undefined;
+  if (row !== undefined) return row.load();
+  if (looksLikePath(name)) return machineOfModule(name);
+  const why = Object.hasOwn(FORMER, name) ? FORMER[name] : 'no machine has that name';
+  throw chartError('MESH_ERR_CHART_UNKNOWN', `Cannot find the machine ${name}: ${why}.`);
+}
+
+/** The test models of a built-in machine, or undefined for any other name. */
+export async function builtInModels(
+  name: string,
+): Promise<readonly ModelOptions<AnyStateMachine>[] | undefined> {
+  if (!Object.hasOwn(MACHINES, name)) return undefined;
+  const { machines } = await import('./models/index.ts');
+  return machines[name as keyof typeof machines].models as readonly ModelOptions<AnyStateMachine>[];
+}
+
+async function machineOfModule(name: string): Promise<AnyStateMachine> {
+  const found = await machinesOfModule(name);
+  const [first, ...others] = found.values();
+  if (first !== undefined && others.length === 0) return first;
+  const names = [...found.keys()].join(', ');
+  throw chartError('MESH_ERR_CHART_MODULE', `${name} has several machines: ${names}.`);
+}
+
+/** Returns a module's exports. Its code runs, but its trees do not start. Throws MESH_ERR_CHART_MODULE. */
+export const moduleOf = async (name: string, path: string): Promise<Record<string, unknown>> =>
+  (await loadModule(name, path)).exports;
+
+/**
+ * Loads a test model from `MODULE#EXPORT`, or from the module's default or only export. Throws
+ * MESH_ERR_CHART_MODULE.
+ */
+export async function modelOf(name: string): Promise<Partial<ModelOptions<AnyStateMachine>>> {
+  const [path = '', wanted] = name.split('#');
+  const exports = await moduleOf(name, path);
+  const [only, ...others] = Object.values(exports);
+  const model = exports[wanted ?? 'default'] ?? (wanted || others.length > 0 ? undefined : only);
+  if (typeof model === 'object' && model !== null) return model;
+  throw chartError(
+    'MESH_ERR_CHART_MODULE',
+    `Cannot find a model in ${name}: there is no ${wanted ?? 'default export'}.`,
+    { hint: 'Export the model and specify it, as in `--model ./door.model.ts#doorModel`.' },
+  );
+}

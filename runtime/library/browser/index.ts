@@ -1,0 +1,81 @@
+/**
+ * The entry point of `mycelium-actors` in a browser. It exports the same names as `../../actors.ts`, whose types describe
+ * both. `.ci/build-browser.ts` bundles it.
+ */
+import { safeLogger } from '../../../supervisor/callbacks.ts';
+import { checkedRoot } from '../../../supervisor/check-spec.ts';
+import { hasKeyed } from '../../../supervisor/child-spec.ts';
+import { DurableTree } from '../../../supervisor/durable/durable-tree.ts';
+import type { Defer, Tree, TreeSpec } from '../../../supervisor/index.ts';
+import { UnknownFields } from '../../../supervisor/unknown-fields.ts';
+import { systemClock } from '../../system/clock.system.ts';
+import {
+  START_FIELDS,
+  isObserver,
+  warnIfDurable,
+  type StartTreeOptions,
+} from '../start-options.ts';
+import { unavailable } from './left-out.ts';
+
+export { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
+export { callOf } from '../call-of.ts';
+export { childSpec } from '../../../supervisor/child-spec.ts';
+export { keyed } from '../../../supervisor/keyed/keyed-spec.ts';
+export { reply } from '../../../supervisor/reply.ts';
+export { dynamicPath, treeSpec } from '../../../supervisor/tree.ts';
+
+const noJournal = unavailable(
+  'A journal',
+  "To keep state, store `getPersistedSnapshot()` and pass it as the child's `snapshot`.",
+);
+export const expose = unavailable('`expose`');
+export const threadLogic = unavailable(
+  'A worker thread',
+  'Use the logic itself as the child, or start a second tree in a Web Worker.',
+);
+export const inspectMachine = unavailable('inspectMachine');
+export const startInspector = unavailable(
+  'The inspector server',
+  'Pass `inspect: createBrowserInspector().inspect` from `@statelyai/inspect`.',
+);
+export {
+  noJournal as openJournal,
+  noJournal as postgresJournal,
+  noJournal as restoreState,
+  threadLogic as createThreads,
+};
+
+/** Yields with a message, because browsers delay timers, by a second or more in a hidden tab. */
+const defer: Defer = (slice) => {
+  // jsdom has no message channels.
+  if (typeof MessageChannel === 'undefined') return void setTimeout(slice);
+  const { port1, port2 } = new MessageChannel();
+  port1.addEventListener('message', () => (port1.close(), slice()));
+  port1.start();
+  port2.postMessage(undefined);
+};
+
+const random = {
+  fraction: () => Math.random(),
+  hex: (bytes: number) =>
+    Array.from(crypto.getRandomValues(new Uint8Array(bytes)), (byte) =>
+      byte.toString(16).padStart(2, '0'),
+    ).join(''),
+};
+
+export async function startTree(spec: TreeSpec, given: StartTreeOptions = {}): Promise<Tree> {
+  const { journal, inspect, tracing, logger: log = console, ...options } = given;
+  const root = checkedRoot(spec);
+  if (journal !== undefined) noJournal();
+  if (inspect && !isObserver(inspect)) startInspector();
+  if (hasKeyed(root)) unavailable('A keyed supervisor')();
+  if (tracing) unavailable('Tracing')();
+  const logger = log ? safeLogger(log, root.id, (error) => console.error(error)) : () => {};
+  new UnknownFields(logger).inOptions(options, START_FIELDS);
+  const defaults = { clock: systemClock, random, defer, warnsOfDeadLetters: true };
+  const observer = isObserver(inspect) && { inspect };
+  const tree = new DurableTree(root, { ...defaults, ...options, ...observer, logger }, {});
+  await tree.start();
+  warnIfDurable(root, logger);
+  return tree;
+}

@@ -1,0 +1,242 @@
+/** Imports a user's module to get its machines, without starting the trees that it defines. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { readFileSync, realpathSync } from 'node:fs';
+import { registerHooks } from 'node:module';
+import { basename, resolve } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+import type { AnyStateMachine } from 'xstate';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { START_HOOK, type StartHook } from '../../../supervisor/start-hook.ts';
+import { chartError } from './errors.ts';
+import type * as Bundler from './loading/bundler.ts';
+import { isMachine, recordMachines } from './loading/created-machines.ts';
+
+/** The time that a module's top-level code may take. */
+const LOAD_TIMEOUT_MS = 30_000;
+/** Node would load such a file, and fail only when a guard reads a variable. */
+const READS_VITE_ENVIRONMENT = /^(?!\s*(\/?\*|\/\/)).*\bimport\.meta\.env\.\w/m;
+
+/** Loaded when a file needs it. */
+let bundler: typeof Bundler | undefined;
+
+interface LoadedModule {
+  /** If the module awaits the start of a tree, only what it has exported before that. */
+  readonly exports: Record<string, unknown>;
+  /** The machines that its top-level code created. */
+  readonly created: ReadonlyMap<string, AnyStateMachine>;
+  /** The specs of the trees that it tried to start. */
+  readonly specs: readonly unknown[];
+}
+
+/** Marks the module's own code, including its later callbacks. The caller can still start trees. */
+const loading = new AsyncLocalStorage<(spec: unknown) => void>();
+const onStart: StartHook = (spec) => {
+  const collect = loading.getStore();
+  collect?.(spec);
+  return collect && new Promise<never>(() => {});
+};
+/** A module that waits for its tree would block a second import forever. */
+const modules = new Map<string, Promise<LoadedModule>>();
+
+/**
+ * Imports `path`, relative to the working directory. Its top-level code runs, but a tree's start never
+ * begins or settles. `onFile` gets the URL of each imported module. Throws MESH_ERR_CHART_MODULE.
+ */
+export async function loadModule(name: string, path: string, onFile?: (url: string) => void) {
+  const { href } = pathToFileURL(resolve(path));
+  const loaded = modules.get(href) ?? load(href, onFile);
+  modules.set(href, loaded);
+  return loaded.catch((cause: unknown) => {
+    modules.delete(href);
+    const failed = bundler?.failedImport(cause);
+    const place = failed === undefined ? '' : ` at the import of ${failed}`;
+    throw chartError('MESH_ERR_CHART_MODULE', `Loading ${name} failed${place}.`, {
+      cause,
+      hint: "Check the path, install the project's dependencies, and fix the error. If the machine does not need the code that fails, move the machine to its own file.",
+    });
+  });
+}
+
+/** Whether the error can come from code that is written for a bundler or a browser. */
+const mayNeedBundler = (error: unknown): boolean =>
+  [SyntaxError, ReferenceError, TypeError].some((kind) => error instanceof kind) ||
+  /^(ERR_|MODULE_NOT_FOUND)/.test(Object(error).code);
+
+/** Code for a browser may start work that fails here. That does not affect its machines. */
+function warnOfBackgroundFailure(error: unknown): void {
+  if (loading.getStore() === undefined) throw error;
+  process.stderr.write(`The module threw in the background: ${errorMessage(error)}\n`);
+}
+
+/** Node's advice to add `"type": "module"` is wrong for a project that a bundler builds. */
+function withoutTypelessWarning<Result>(run: () => Result): Result {
+  const emitWarning = Reflect.get(process, 'emitWarning') as (...args: unknown[]) => void;
+  process.emitWarning = (...args: unknown[]) => {
+    if (Object(args[1]).code !== 'MODULE_TYPELESS_PACKAGE_JSON') emitWarning(...args);
+  };
+  try {
+    return run();
+  } finally {
+    process.emitWarning = emitWarning;
+  }
+}
+
+async function load(href: string, onFile?: (url: string) => void): Promise<LoadedModule> {
+  const path = realpathSync(fileURLToPath(href));
+  const shared = Object.assign(globalThis, { [START_HOOK]: onStart }) as Record<symbol, unknown>;
+  // `import()` returns nothing until a module has finished, so a cyclic import hands over its exports earlier.
+  const key = `exports of ${href}`;
+  const handover = `import * as all from ${JSON.stringify(href)};globalThis[Symbol.for(${JSON.stringify(key)})]=all`;
+  const ending = `\nimport ${JSON.stringify(`data:text/javascript,${encodeURIComponent(handover)}`)};`;
+  let entry: string | undefined;
+  let isNative = true;
+  const hooks = registerHooks({
+    resolve(specifier, context, next) {
+      const found = next(specifier, context);
+      if (specifier === href) entry = found.url;
+      return found;
+    },
+    load(url, context, next) {
+      onFile?.(url);
+      const found = withoutTypelessWarning(() => next(url, context));
+      if (!isNative || !found.format?.startsWith('module')) return found;
+      if (url !== entry && url.includes('/node_modules/')) return found;
+
+      const source = Buffer.from(found.source as string).toString();
+      if (READS_VITE_ENVIRONMENT.test(source)) throw new SyntaxError(`${url} needs a bundler.`);
+      return url === entry ? { ...found, source: source + ending } : found;
+    },
+  });
+  const [specs, { promise, resolve, reject }] = [[] as unknown[], Promise.withResolvers<object>()];
+  const late = new Error(`its top-level code did not finish within ${LOAD_TIMEOUT_MS / 1_000} s`);
+  const timer = setTimeout(() => reject(late), LOAD_TIMEOUT_MS);
+  const collect = (spec: unknown): void => {
+    specs.push(spec);
+    void nextTurn().then(() =>
+      resolve((isNative ? shared[Symbol.for(key)] : bundler?.exportsSoFar(path)) ?? {}),
+    );
+  };
+
+  const recording = recordMachines(path);
+  // Node goes first, so that a file which it can load runs exactly as it does in production.
+  const retry = async (cause: unknown): Promise<object> => {
+    if (specs.length > 0 || !mayNeedBundler(cause)) throw cause;
+    isNative = false;
+    recording.clear();
+    process.off('unhandledRejection', warnOfBackgroundFailure);
+    process.on('unhandledRejection', warnOfBackgroundFailure);
+    bundler = await import('./loading/bundler.ts');
+    return bundler.importEntry(path, onFile).catch(async (error: unknown) => {
+      // For plain JavaScript, Node words a syntax error better. Its first one may blame the ending.
+      const isInvalid = error instanceof SyntaxError && error.message.includes(`(${path}:`);
+      if (isInvalid && path.endsWith('.mjs'))
+        await import(`${href}?unchanged`).catch((real: Error) => {
+          throw Object.assign(real, { stack: real.stack?.replace('?unchanged', '') });
+        });
+      throw error;
+    });
+  };
+
+  try {
+    loading.run(collect, () => import(href).catch(retry)).then(resolve, reject);
+    return { exports: initialized(await promise), created: recording.machines(), specs };
+  } finally {
+    recording.stop();
+    clearTimeout(timer);
+    hooks.deregister();
+  }
+}
+
+const initialized = (namespace: object): Record<string, unknown> =>
+  Object.fromEntries(
+    Object.getOwnPropertyNames(namespace).flatMap((name) => {
+      if (name === '__esModule') return [];
+      try {
+        return [[name, Reflect.get(namespace, name) as unknown]];
+      } catch {
+        // The module has not reached this declaration.
+        return [];
+      }
+    }),
+  );
+
+type Named = readonly [string, AnyStateMachine];
+
+function machinesOfSpec(spec: unknown): Named[] {
+  const { id, logic, children, templates } = (spec ?? {}) as Record<string, unknown>;
+  const below = [children, templates].flatMap((list): unknown[] =>
+    Array.isArray(list) ? list : [],
+  );
+  return [
+    ...(isMachine(logic) ? [[String(id), logic] as const] : []),
+    ...below.flatMap(machinesOfSpec),
+  ];
+}
+
+const distinct = (machines: Named[], keyOf: (machine: AnyStateMachine) => unknown): Named[] =>
+  [...Map.groupBy(machines, ([, machine]) => keyOf(machine)).values()].flatMap((same) =>
+    same.slice(0, 1),
+  );
+
+/**
+ * Loads `PATH` or `PATH#NAME`, and returns at least one machine by name: the exported ones, or else
+ * those in the module's trees by child id, or else the others that it creates. With `all`, it returns
+ * all three kinds. Throws MESH_ERR_CHART_MODULE.
+ */
+export async function machinesOfModule(
+  name: string,
+  { onFile, all = false }: { onFile?: (url: string) => void; all?: boolean } = {},
+): Promise<Map<string, AnyStateMachine>> {
+  const [path = '', wanted] = name.split('#');
+  const { exports, created, specs } = await loadModule(name, path, onFile);
+  const exported = Object.entries(exports).flatMap(([key, value]): Named[] =>
+    isMachine(value) ? [[key, value]] : [],
+  );
+  const supervised = specs.flatMap(machinesOfSpec);
+  const everything = [...exported, ...supervised, ...created];
+  if (everything.length === 0) throw noMachineError(path, exports, specs.length > 0);
+
+  const offered = new Map(
+    exported.length > 0 ? exported : distinct(supervised, (machine) => machine),
+  );
+  if (all || offered.size === 0 || wanted !== undefined)
+    // `provide` returns another machine with the same definition.
+    for (const [key, machine] of distinct(everything, ({ config }) => config))
+      if (!offered.has(key)) offered.set(key, machine);
+  if (wanted === undefined) return offered;
+
+  const selected = new Map([...created, ...supervised, ...exported]).get(wanted);
+  if (selected) return new Map([[wanted, selected]]);
+  const names = [...offered.keys()].join(', ');
+  throw chartError(
+    'MESH_ERR_CHART_MODULE',
+    `${path} has no machine named ${wanted}, only ${names}.`,
+  );
+}
+
+function noMachineError(path: string, exports: Record<string, unknown>, hasTree: boolean): Error {
+  const fail = (problem: string, hint: string) =>
+    chartError('MESH_ERR_CHART_MODULE', `${path} ${problem}.`, { hint });
+  if (Object.values(exports).some((value) => Object(value).__xstatenode === true))
+    return fail('has a machine of XState 4', 'Upgrade the project to XState 5.');
+  if (hasTree)
+    return fail(
+      'does not export a machine before it starts its tree, and the tree has none',
+      'Create the machine before the tree starts.',
+    );
+  if (!readFileSync(path, 'utf8').includes('createMachine'))
+    return fail('does not export a machine', 'Specify the file that calls `createMachine`.');
+
+  const [factory = 'yourFactory'] =
+    Object.entries(exports).find(
+      ([key, value]) =>
+        key !== 'default' &&
+        typeof value === 'function' &&
+        /^(?!class\b).*createMachine/s.test(String(value)),
+    ) ?? [];
+  return fail(
+    'creates its machine only inside a function',
+    `Call the factory in a new file, and use that file: \`import { ${factory} } from './${basename(path)}'; export const machine = ${factory}(…);\`. A script can also pass the machine to \`inspectMachine\` or \`modelTests\`.`,
+  );
+}

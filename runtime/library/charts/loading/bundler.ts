@@ -1,0 +1,170 @@
+/**
+ * Runs source files that are written for a bundler. jiti compiles them and loads their packages. They
+ * are linked here, because jiti knows no assets, has one tsconfig, and copies the values of live bindings.
+ */
+import { Console } from 'node:console';
+import { readFileSync } from 'node:fs';
+import { isBuiltin } from 'node:module';
+import { dirname, join, relative } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { runInThisContext } from 'node:vm';
+import { createJiti } from 'jiti';
+import { standIn } from '../../testing/behaviour/stand-in.ts';
+import { folderWith, resolveImport, viteEnvironment } from './project.ts';
+
+const CODE = /\.([cm]?[jt]sx?|json|node)$/;
+/** A build plugin provides these, so they need not exist as files. */
+const GENERATED =
+  /\?|\.(css|svg|png)$|^(virtual|astro|cloudflare):|^(\$app|\$env|~icons|next\/font)\/|^(server|client)-only$/;
+const BROWSER_GLOBAL =
+  /\b(window|self|document|location|history|screen|matchMedia|indexedDB|customElements|chrome|(local|session)Storage|requestAnimationFrame|Audio(Context)?|Image|XMLHttpRequest|FileReader|DOMParser|Notification|getComputedStyle|Element|Worker|HTML\w*Element|(Mutation|Resize|Intersection)Observer)\b/g;
+
+interface Module {
+  exports: Record<string, unknown>;
+}
+type OnFile = ((url: string) => void) | undefined;
+
+const modules = new Map<string, Module>();
+const lastImporters = new Map<string, string>();
+/** For an error, the import that led to it. */
+const failedImports = new WeakMap<object, string>();
+
+export const failedImport = (error: unknown): string | undefined =>
+  failedImports.get(Object(error));
+
+/** What a file has exported so far. */
+export const exportsSoFar = (path: string): object | undefined => modules.get(path)?.exports;
+
+/** An asset is its own name. Anything else that only a build can provide is a stand-in. */
+function placeholder(specifier: string): unknown {
+  const isText = /\.\w+(\?(raw|url|inline))?$/.test(specifier) && !specifier.includes('.module.');
+  const fixed = { __esModule: true, ...(isText && { default: specifier }) };
+  return new Proxy(fixed, {
+    get: (_, key) =>
+      key in fixed || key === 'then' ? Reflect.get(fixed, key) : standIn(String(key)),
+  });
+}
+
+/** Stand-ins for the browser's globals, except those that the file checks for. Packages never see them. */
+function browserGlobals(source: string): Record<string, unknown> {
+  const storage = { getItem: () => null, setItem() {}, removeItem() {}, clear() {} };
+  const fixed = Object.fromEntries(
+    ['localStorage', 'sessionStorage'].flatMap((name) => [
+      [name, storage],
+      [`window.${name}`, storage],
+    ]),
+  );
+  const names = [...new Set(source.match(BROWSER_GLOBAL))].filter(
+    (name) => !new RegExp(`typeof ${name} *[!=]=`).test(source),
+  );
+  return Object.fromEntries(names.map((name) => [name, standIn(name, fixed)]));
+}
+
+function jitiFor(path: string, isCached = true) {
+  // The default cache is in a folder that other users can write to.
+  const root = folderWith(path, 'node_modules');
+  return createJiti(path, {
+    fsCache: isCached && root !== undefined && join(root, 'node_modules/.cache/jiti'),
+  });
+}
+
+export function compile(path: string, source: string, isCached = true): string {
+  const code = jitiFor(path, isCached).transform({
+    source: source.replace(/\bimport\.meta\b/g, '__importMeta'),
+    filename: path,
+    ts: /\.[cm]?tsx?$/.test(path),
+    jsx: !path.endsWith('ts') && { throwIfNamespace: false, pragma: '__jsx', pragmaFrag: '__jsx' },
+    async: true,
+  });
+  const [, failure] = /^exports\.__JITI_ERROR__ = (.*)/s.exec(code) ?? [];
+  if (failure !== undefined) {
+    const { message, line, column } = JSON.parse(failure);
+    throw new SyntaxError(`${message.trim()} (${path}:${line}:${column + 1})`);
+  }
+
+  // The prefix lets a chart show a guard's text without the compiler's names for imports.
+  const imports = new Set(code.match(/(?<=var )_\w+(?= = (\w+\( ?)?await jitiImport)/g));
+  return code.replace(/(?<=\.\.\.|[^\w$.'"`/-])_\w+(?=[.,;)[]| = )/g, (name) =>
+    imports.has(name) ? `__import${name}` : name,
+  );
+}
+
+async function link(specifier: string, importer: string, onFile: OnFile): Promise<unknown> {
+  if (isBuiltin(specifier)) return jitiFor(importer).import(specifier);
+  const rawFile =
+    specifier.endsWith('?raw') && resolveImport(specifier.replace('?raw', ''), importer);
+  if (rawFile) return { __esModule: true, default: readFileSync(rawFile, 'utf8') };
+  if (GENERATED.test(specifier)) return placeholder(specifier);
+
+  const path = resolveImport(specifier, importer);
+  if (path === undefined)
+    throw new Error('It is not a file, a path alias or an installed package.');
+  if (!CODE.test(path)) return placeholder(specifier);
+
+  onFile?.(pathToFileURL(path).href);
+  lastImporters.set(path, importer);
+  const isOwn = folderWith(path, 'package.json') === folderWith(importer, 'package.json');
+  const isSource = /\.([cm]?ts|[jt]sx)$/.test(path) || (isOwn && /\.m?js$/.test(path));
+  return isSource ? importSource(path, onFile) : jitiFor(importer).import(path);
+}
+
+/** `path` is a real path. `onFile` gets the URL of each imported file. */
+export async function importEntry(path: string, onFile: OnFile): Promise<object> {
+  try {
+    return await importSource(path, onFile);
+  } catch (error) {
+    // A cycle of imports may work only in the app's order, which starts at the machine's user.
+    const importer = lastImporters.get(path);
+    if (importer === undefined) throw error;
+
+    modules.clear();
+    await importSource(importer, onFile).catch(() => Promise.reject(error));
+    return importSource(path, onFile);
+  }
+}
+
+async function importSource(path: string, onFile: OnFile): Promise<object> {
+  const started = modules.get(path);
+  if (started) return started.exports;
+
+  const source = readFileSync(path, 'utf8');
+  const module: Module = { exports: {} };
+  const jiti = jitiFor(path);
+  const scope = {
+    ...browserGlobals(source),
+    // A command's output must stay valid, and the command must end.
+    console: new Console(process.stderr),
+    setInterval: (run: (...args: unknown[]) => void, ms?: number, ...args: unknown[]) =>
+      setInterval(run, ms, ...args).unref(),
+    module,
+    exports: module.exports,
+    require: jiti,
+    __filename: path,
+    __dirname: dirname(path),
+    __importMeta: /\bimport\.meta\b/.test(source) && {
+      env: viteEnvironment(path),
+      glob: () => ({}),
+      url: pathToFileURL(path).href,
+      filename: path,
+      dirname: dirname(path),
+      resolve: (specifier: string) => jiti.esmResolve(specifier),
+    },
+    __jsx: (type: unknown, props: unknown) => ({ type, props }),
+    jitiImport: (specifier: string) =>
+      link(specifier, path, onFile).catch((error: unknown) => {
+        if (!failedImport(error))
+          failedImports.set(Object(error), `'${specifier}' in ${relative('', path)}`);
+        throw error;
+      }),
+  };
+
+  modules.set(path, module);
+  try {
+    const wrapped = `({${Object.keys(scope).join()}}) => async () => {${compile(path, source)}\n}`;
+    await runInThisContext(wrapped, { filename: path })(scope)();
+    return module.exports;
+  } catch (error) {
+    modules.delete(path);
+    throw error;
+  }
+}

@@ -1,0 +1,620 @@
+/**
+ * Records trees for the inspector: the newest log rows, one row per actor, and each actor's recent
+ * steps. The cost per event is constant, and a context is only serialized when it is viewed.
+ */
+import type { AnyMachineSnapshot, EventObject } from 'xstate';
+import { lastRunOf } from '../../../../machines/background/periodic.machine.ts';
+import { causeOf, type ErrorCause } from '../../../../machines/kernel/coded-error.ts';
+import { SECRET } from '../../../../machines/kernel/secrets.ts';
+import type { SupervisorReport, Tree, TreeInspection } from '../../../../supervisor/index.ts';
+import { SKIPPED, type Throttle } from '../../../../supervisor/inspection/inspection.ts';
+import type {
+  ActorDetails,
+  ActorRow,
+  Crash,
+  Json,
+  LogKind,
+  LogRow,
+  MachineRow,
+  Step,
+  Accepted,
+} from '../ui/wire.types.ts';
+import { guardOf } from '../../charts/chart.ts';
+import { crashSiteOf } from '../../threads/wire.ts';
+import { isInternal } from '../ui/tree-rows.ts';
+import {
+  ActorTable,
+  endedRowOf,
+  idOf,
+  parentOf,
+  rowOf,
+  type Actor,
+  type RecordedStep,
+  type OpenRow,
+} from './actor-table.ts';
+import { callLines } from './call-lines.ts';
+import { budgetOf } from './budget.ts';
+import { LOG_ROWS_MAX, Ring, STEPS_MAX, UNWATCHED_STEPS_MAX } from './ring.ts';
+import {
+  activeOf,
+  machineRows,
+  refusalOf,
+  takenIds,
+  threadShowOf,
+  type ChartRegistry,
+  type KnownChart,
+} from './chart-registry.ts';
+import { isHiddenField, payloadOf, shown } from './redact.ts';
+import { recordExit, supervisorDetails } from './supervision.ts';
+import { Trees } from './trees.ts';
+
+/** The changes since the previous delta. */
+export interface Delta {
+  readonly cursor: number;
+  readonly actors: readonly ActorRow[];
+  readonly gone: readonly string[];
+  readonly log: readonly LogRow[];
+  /** All ended actors, if the list has changed. */
+  readonly ended?: readonly ActorRow[];
+}
+
+type Taken = Extract<TreeInspection, { type: 'transition.taken' }>;
+type Delivered = Extract<TreeInspection, { type: 'event.delivered' }>;
+type Moved = Extract<TreeInspection, { type: `actor.${string}` }>;
+
+const KIND_OF: Readonly<Record<Moved['type'], LogKind>> = {
+  'actor.started': 'start',
+  'actor.restarted': 'restart',
+  'actor.stopped': 'stop',
+};
+
+/** The most timers shown per actor, soonest first. */
+const TIMERS_MAX = 20;
+/** The most supervisor reports that can wait to be written to the log. */
+const REPORTED_MAX = 100;
+/** The most crashes that can wait for their inspection entry, which may have been lost. */
+const CRASHES_WAITING_MAX = 4_096;
+
+type OpenCrash = { -readonly [Key in keyof Crash]: Crash[Key] };
+
+/** Called for each step of every actor. */
+export type OnStep = (path: string, step: Omit<Step, 'context'>, context: unknown) => void;
+
+export class Recorder {
+  readonly #trees: Trees;
+  readonly #table: ActorTable;
+  readonly #onStep: OnStep | undefined;
+  readonly #log = new Log();
+  readonly close: () => void;
+  /** Whether entries were lost or skipped, so that the rows must be rebuilt. */
+  #isStale = false;
+  #cursor = 0;
+  /**
+   * Reports arrive immediately but inspection entries a turn later, so a crash waits here for the
+   * event that caused it.
+   */
+  readonly #reported: Omit<LogRow, 'seq'>[] = [];
+  /** Reported crashes by path and incarnation, until the entry of their exit arrives. */
+  readonly #crashes = new Map<string, OpenCrash>();
+  #watched: ReadonlySet<string> = new Set();
+  readonly #budgets = new Map<string, Throttle>();
+
+  /** `onStep` gets the steps, which are then not stored. Steps may be skipped while `isUnseen`. */
+  constructor(trees: Tree | Trees, onStep?: OnStep, isUnseen = () => false) {
+    this.#trees = trees instanceof Trees ? trees : new Trees(trees);
+    this.#table = new ActorTable(this.#trees);
+    this.#onStep = onStep;
+    this.close = this.#trees.observe({
+      onEntry: (seen) => this.#see(seen),
+      onReport: (report) => this.#onMessage(report),
+      onRemoved: (name) => (this.#budgets.delete(name), this.#table.removeTree(name)),
+      budgetFor: (name) => this.#budgets.set(name, budgetOf(isUnseen)).get(name),
+    });
+  }
+
+  /** Brings every actor up to date if entries were lost or skipped. */
+  refresh(): this {
+    if (this.#isStale) for (const { refresh } of this.#budgets.values()) refresh?.();
+    this.#isStale = false;
+    return this;
+  }
+
+  get charts(): ChartRegistry {
+    return this.#table.charts;
+  }
+
+  /** Returns the full state. Later deltas continue from it. */
+  all(): Delta {
+    this.refresh().#takeFresh();
+    return { cursor: ++this.#cursor, gone: [], ...this.peek(), ...this.#takeEnded(true) };
+  }
+
+  /** Like `all`, but without advancing the cursor. */
+  peek(): { readonly actors: readonly ActorRow[]; readonly log: readonly LogRow[] } {
+    this.#writeReported();
+    this.#table.settle();
+    return { actors: [...this.#table.all()].map(rowOf), log: this.#log.all() };
+  }
+
+  /** Returns the changes since the last `all` or `delta`, or undefined if there are none. */
+  delta(): Delta | undefined {
+    this.refresh().#writeReported();
+    if (!this.#table.hasChanges && !this.#log.hasFresh) return undefined;
+    return { cursor: ++this.#cursor, ...this.#takeFresh(), ...this.#takeEnded() };
+  }
+
+  #takeEnded(isAll = false): Pick<Delta, 'ended'> {
+    const { ended } = this.#table;
+    if (!ended.isChanged && !isAll) return {};
+    ended.isChanged = false;
+    return { ended: ended.all().map(endedRowOf) };
+  }
+
+  /** Discards pending changes while there are no viewers. */
+  forget(): void {
+    this.#takeFresh();
+    this.watch(new Set());
+  }
+
+  /** Sets the actors for which more steps are kept. */
+  watch(paths: ReadonlySet<string>): void {
+    for (const path of this.#watched) {
+      const steps = paths.has(path) ? undefined : this.#table.get(path)?.steps;
+      steps?.splice(0, steps.length - UNWATCHED_STEPS_MAX);
+    }
+    this.#watched = this.#table.ended.watched = paths;
+  }
+
+  detailsOf(path: string): ActorDetails | undefined {
+    const actor = this.#table.get(path);
+    // A crashed keyed actor is shown from its journal, which knows whether it is suspended.
+    if (actor === undefined || (actor.crashes && actor.hasExited)) return undefined;
+    // A keyed actor leaves the tree between two incarnations.
+    const previous = actor.previous ?? this.#table.ended.find(path)?.[0];
+    return this.#details(path, { ...actor, previous });
+  }
+
+  crashedDetailsOf(path: string): ActorDetails | undefined {
+    const actor = this.#table.get(path);
+    return actor?.status === 'crashed' ? this.#details(path, actor) : undefined;
+  }
+
+  /** Returns the details of an ended actor by its key, or of the newest one that had this path. */
+  endedDetailsOf(path: string): ActorDetails | undefined {
+    const found = this.#table.ended.find(path);
+    return found && { ...this.#details(path, found[1]), ended: endedRowOf(found) };
+  }
+
+  #details(path: string, actor: Actor): ActorDetails {
+    const { snapshot, chart, incarnation, status, steps, timed, lastError, previous } = actor;
+    // Of a crash before the recorder started, the tree remembers only the error.
+    const crash = actor.crash ?? (lastError && crashOf(lastError.atMs, lastError, lastError.stack));
+    const timers = (timed?.timers?.() ?? [])
+      .filter(({ dueAtMs }) => Number.isFinite(dueAtMs))
+      .toSorted((a, b) => a.dueAtMs - b.dueAtMs)
+      .slice(0, TIMERS_MAX)
+      .map(({ event: { type }, dueAtMs }) => ({ event: chart?.names.get(type) ?? type, dueAtMs }));
+    const shownSteps = steps.map((step) => (step.shown ??= shownStep(step, chart)));
+    const calls = callLines(snapshot, actor.src);
+    const lastRunAtMs = lastRunOf(snapshot);
+    const supervisor = supervisorDetails(this.#trees, this.#table, path, reasonOf);
+    return {
+      path,
+      incarnation,
+      status,
+      ...factsOf(snapshot, chart),
+      ...(actor.hasExited && { accepts: [] }),
+      ...(snapshot?.output !== undefined &&
+        !isInternal(actor.path) && { output: outputOf(snapshot.output, actor) }),
+      ...(crash && { crash }),
+      ...(actor.kind === 'own' &&
+        chart &&
+        !actor.hasExited && { childPath: this.#childPathOf(actor.path) }),
+      ...(previous !== undefined && { previous }),
+      steps: shownSteps,
+      timers,
+      ...(calls.length > 0 && { calls }),
+      ...(supervisor && { supervisor }),
+      ...(typeof lastRunAtMs === 'number' && { lastRunAtMs }),
+      ...(lastError && { lastError: { atMs: lastError.atMs, message: reasonOf(lastError) } }),
+    };
+  }
+
+  #childPathOf(path: string): string {
+    let top = path;
+    while (top.includes('/') && (this.#table.get(top)?.kind ?? 'own') === 'own')
+      top = parentOf(top) as string;
+    return `${top}/${path.slice(top.length)}`;
+  }
+
+  /** Returns the internal record of every actor. */
+  actors(): Iterable<Actor> {
+    return this.#table.all();
+  }
+
+  machines(): MachineRow[] {
+    const activeStates = [...this.#table.all()].map(({ chart, snapshot }) => ({
+      machine: chart?.key,
+      active: activeOf(snapshot),
+    }));
+    return machineRows(this.charts.all(), activeStates);
+  }
+
+  /** Logs a user's action. */
+  audit(path: string, text: string): void {
+    this.#log.write({ atMs: Date.now(), kind: 'audit', path, text });
+  }
+
+  #takeFresh(): Omit<Delta, 'cursor'> {
+    this.#writeReported();
+    return { ...this.#table.takeChanges(), log: this.#log.takeFresh() };
+  }
+
+  #writeReported(count = this.#reported.length): void {
+    for (const row of this.#reported.splice(0, count)) this.#log.write(row);
+  }
+
+  #see(seen: TreeInspection): void {
+    if (this.#reported.length > 0) {
+      const ended = seen.type === 'actor.stopped' ? seen.path : undefined;
+      const isDue = ({ atMs, path }: Omit<LogRow, 'seq'>): boolean =>
+        atMs < seen.atMs || (atMs === seen.atMs && path === ended);
+      this.#writeReported(this.#reported.findLastIndex(isDue) + 1);
+    }
+    switch (seen.type) {
+      case 'tree.described':
+        for (const one of seen.actors)
+          if (this.#table.get(one.path)) this.#skip({ ...one, atMs: seen.atMs });
+        this.#table.describe(seen);
+        return;
+      case 'actor.started':
+      case 'actor.restarted':
+      case 'actor.stopped':
+        this.#move(seen);
+        return;
+      case 'event.delivered':
+        this.#deliver(seen);
+        return;
+      case 'transition.taken':
+        if (seen.event === SKIPPED) this.#skip(seen);
+        else this.#step(seen);
+        return;
+      case 'event.emitted':
+        this.#log.write(this.#eventLine(seen, 'emit'));
+        return;
+      case 'mail.lost':
+        this.#log.write({
+          ...this.#eventLine(seen, 'lost'),
+          text: `${seen.event.type}: ${seen.reason}`,
+        });
+        return;
+      case 'entries.lost':
+        this.#isStale = true;
+        this.#log.write({ atMs: seen.atMs, kind: 'lost', path: '', text: gapText(seen.lost) });
+        return;
+      default:
+        this.#time(seen);
+    }
+  }
+
+  #time(seen: Extract<TreeInspection, { type: `timer.${string}` }>): void {
+    const row = this.#log.write({ ...line(seen, 'timer'), text: `${seen.type} ${seen.timer}` });
+    const dueAtMs = seen.atMs + (seen.delayMs ?? Infinity);
+    if (Number.isFinite(dueAtMs)) row.dueAtMs = dueAtMs;
+    const actor = this.#table.get(seen.path);
+    // A timer may fire for another actor without causing a step in this one.
+    if (actor) this.#table.changed(actor);
+  }
+
+  #eventLine(
+    { atMs, path, event }: Pick<Taken, 'atMs' | 'path' | 'event'>,
+    kind: LogKind,
+    actor = this.#table.get(path),
+  ) {
+    const row: OpenRow = { seq: 0, atMs, kind, path, text: event.type };
+    const name = actor?.chart?.names.get(event.type);
+    if (name !== undefined) row.name = name;
+    const detail = detailOf(path, event, name);
+    if (detail !== '') row.detail = detail;
+    return row;
+  }
+
+  #move(seen: Moved): void {
+    const { type, path, atMs } = seen;
+    const reason = seen.type === 'actor.stopped' ? seen.reason : undefined;
+    this.#log.write({
+      ...line(seen, KIND_OF[type]),
+      text: reason === undefined ? type.slice('actor.'.length) : `stopped: ${reason.type}`,
+      ...(reason?.cause ? { detail: reasonOf(reason.cause) } : {}),
+    });
+    if (seen.type === 'actor.stopped') this.#table.stopped(path, atMs, this.#takeCrash(seen));
+    else this.#table.started(seen);
+  }
+
+  /** Returns the crash that ended an incarnation, completed with its event and state. */
+  #takeCrash({ path, incarnation }: Moved): Crash | undefined {
+    const key = `${incarnation} ${path}`;
+    const crash = this.#crashes.get(key);
+    if (crash === undefined) return undefined;
+    this.#crashes.delete(key);
+    const actor = this.#table.get(path);
+    if (actor?.chart === undefined && actor?.row === undefined) return crash;
+    const { row, chart, snapshot } = actor;
+    // A thread may have been handling an earlier event than the one that was delivered last.
+    if (row && !threadShowOf(snapshot)) crash.event = row.text;
+    if (row?.detail !== undefined && row.text === crash.event) crash.detail = row.detail;
+    if (crash.event !== undefined) crash.event = chart?.names.get(crash.event) ?? crash.event;
+    if (chart) crash.state ??= rowOf(actor).state;
+    return crash;
+  }
+
+  /** A spawned or invoked actor has no supervisor, so its error arrives as its parent's event. */
+  #failOwn(source: string, atMs: number, failure: object): void {
+    const actor = this.#table.get(source);
+    if (actor?.kind !== 'own') return;
+    const { error } = failure as { readonly error?: unknown };
+    const crash = crashOf(atMs, causeOf(error), error instanceof Error ? error.stack : undefined);
+    const { state } = rowOf(actor);
+    this.#table.stopped(source, atMs, actor.chart ? { ...crash, state } : crash);
+    const parent = this.#table.get(parentOf(source) ?? '');
+    if (parent) parent.failedChild = actor;
+  }
+
+  #deliver(seen: Delivered): void {
+    const actor = this.#table.at(seen.path, 'own', seen.atMs);
+    actor.events++;
+    this.#table.changed(actor);
+    const row = this.#eventLine(seen, 'event', actor);
+    if (seen.source !== undefined) {
+      row.source = seen.source;
+      if (row.text.startsWith('xstate.error.')) this.#failOwn(seen.source, seen.atMs, seen.event);
+    }
+    // Its state is filled in when the event has been handled.
+    actor.row = this.#log.write(row);
+  }
+
+  /** Takes an actor's current snapshot. If it has changed, one step stands for the skipped ones. */
+  #skip(now: Pick<Taken, 'path' | 'atMs' | 'incarnation' | 'snapshot' | 'timers'>): void {
+    const { path, atMs, incarnation, snapshot } = now;
+    const actor = this.#table.at(path, 'own', atMs);
+    const { steps, kind } = actor;
+    if (kind === 'own' && actor.hasExited && snapshot !== actor.snapshot)
+      this.#table.renew(actor, false);
+    const last = steps.at(-1)?.seen;
+    if (snapshot !== (last?.snapshot ?? actor.snapshot ?? snapshot)) {
+      const seen = { path, atMs, snapshot, event: SKIPPED, transitions: [] };
+      if (last?.event === SKIPPED) steps.pop();
+      steps.push({ seen, seq: this.#log.seq, refusedBy: undefined });
+      if (!this.#watched.has(path)) steps.splice(0, steps.length - UNWATCHED_STEPS_MAX);
+    }
+    Object.assign(actor, { row: undefined, timed: now });
+    this.#table.take(actor, incarnation, snapshot);
+    // The exits of its promises and callbacks may have been skipped.
+    const { children = {} } = snapshot as Partial<AnyMachineSnapshot>;
+    for (const own of actor.owned ?? []) if (!children[idOf(own)]) this.#table.stopped(own, atMs);
+    if (snapshot.status === 'error') this.#failOwn(path, atMs, snapshot);
+    else if (kind === 'own' && snapshot.status !== 'active') this.#table.stopped(path, atMs);
+  }
+
+  #step(seen: Taken): void {
+    const { path, incarnation, snapshot, event, transitions } = seen;
+    const actor = this.#table.at(path, 'own', seen.atMs);
+    // A state that is re-entered creates its new child before it stops the old one.
+    if (actor.hasExited && event.type === 'xstate.init' && snapshot.status === 'active')
+      this.#table.renew(actor, false);
+    this.#table.take(actor, incarnation, snapshot);
+    const { row, chart } = actor;
+    actor.row = undefined;
+    const isUnmoved = transitions?.length === 0 && chart !== undefined;
+    const refusedBy = isUnmoved ? refusalOf(chart, snapshot, event.type) : undefined;
+    if (row && this.#log.isOpen(row)) {
+      row.state = seen.state;
+      if (refusedBy !== undefined) row.refusedBy = refusedBy;
+    }
+    actor.timed = seen;
+    const step: RecordedStep = { seen, seq: row?.seq ?? this.#log.seq, refusedBy };
+    if (this.#onStep) {
+      this.#onStep(path, stepOf(step), contextOf(snapshot));
+      return;
+    }
+    const { steps } = actor;
+    const isWatched = this.#watched.has(path);
+    if (isWatched) step.shown = shownStep(step, chart);
+    // Events that a stuck actor ignores must not evict the steps that got it stuck.
+    else if (isUnmoved && isIgnored(steps.at(-1))) steps.pop();
+    if (steps.push(step) > (isWatched ? STEPS_MAX : UNWATCHED_STEPS_MAX)) steps.shift();
+  }
+
+  #onMessage(report: SupervisorReport): void {
+    const { type, path, atMs } = report;
+    const actor = this.#table.get(path);
+    const write = (kind: LogKind, detail: string, more: Partial<LogRow> = {}): void => {
+      const row = { atMs, kind, path, text: type, name: type.replace('_', ' '), detail, ...more };
+      if (this.#reported.push(row) > REPORTED_MAX) this.#writeReported();
+    };
+    recordExit(this.#trees, this.#table, report, reasonOf);
+    if (type === 'crash' || type === 'start_error') {
+      const reason = type === 'crash' ? report.reason : { type, cause: report.cause };
+      const text = `${type}: ${JSON.stringify(shown(reason)).slice(0, 200)}`;
+      const crash: OpenCrash = {
+        ...crashOf(atMs, reason.cause ?? { message: `${path} was ${reason.type}.` }, report.stack),
+        ...this.#trees.at(path, (_, own) => crashSiteOf(own, report.stack)),
+      };
+      if (this.#crashes.size >= CRASHES_WAITING_MAX) this.#crashes.clear();
+      this.#crashes.set(`${report.incarnation} ${path}`, crash);
+      write('crash', reason.cause ? reasonOf(reason.cause) : reason.type, { text, crash });
+      if (actor && reason.cause) actor.lastError = { ...reason.cause, atMs };
+    } else if (type === 'backoff')
+      write('timer', `attempt ${report.attempt}`, { dueAtMs: atMs + report.delayMs });
+    else if ('cause' in report) write('lost', reasonOf(report.cause));
+    if (actor) this.#table.changed(actor);
+  }
+}
+
+/** Keeps only the frames of the stack, because its first lines repeat the message unredacted. */
+function crashOf(atMs: number, error: ErrorCause, stack = ''): Crash {
+  // A linked clone is not in node_modules, but its frames are not the user's either.
+  const own = new URL('../../../../supervisor/', import.meta.url).href;
+  const lines = stack.replaceAll(own, 'supervisor/').split('\n');
+  const frames = lines.flatMap((text) => /^\s+at (.+)/.exec(text)?.[1] ?? []);
+  return { atMs, message: reasonOf(error), frames: shown(frames) as string[] };
+}
+
+/** The whole result of an actor with a name such as `fetchToken` is a secret. */
+const outputOf = (output: unknown, { path, src = '' }: Actor): Json =>
+  isHiddenField(`${src} ${idOf(path)}`, output) ? SECRET : shown(output);
+
+/** Joins the messages of an error and its causes, without duplicates. */
+function reasonOf(error: ErrorCause): string {
+  let text = '';
+  for (let at: ErrorCause | undefined = error; at; at = 'cause' in at ? at.cause : undefined)
+    if (!text.includes(at.message.replace(/\.$/, ''))) text += ` ${at.message}`;
+  return shown(text.trim()) as string;
+}
+
+/**
+ * Formats an event's payload. A promise's result is shown only once, in its parent's event. For the
+ * mesh's internal actors, only errors are shown, because their events carry keys and private
+ * messages.
+ */
+function detailOf(path: string, event: EventObject, name: string | undefined): string {
+  if (event.type.startsWith('xstate.error.')) return payloadOf(event);
+  if (!hasData(event) || /^xstate\.(promise|observable|init)/.test(event.type)) return '';
+  return isInternal(path) ? '' : payloadOf(event, name);
+}
+
+const gapText = (lost: number): string => (lost ? `${lost} entries` : 'steps skipped: no viewer');
+
+function hasData(event: EventObject): boolean {
+  for (const key in event) if (key !== 'type') return true;
+  return false;
+}
+
+const isIgnored = (step: RecordedStep | undefined): boolean =>
+  step?.seen.transitions?.length === 0 &&
+  !['xstate.init', SKIPPED.type].includes(step.seen.event.type);
+
+const contextOf = (snapshot: unknown): unknown =>
+  (snapshot as Partial<AnyMachineSnapshot> | undefined)?.context;
+
+/** Extracts an actor's details from its snapshot. */
+export function factsOf(snapshot: unknown, chart: KnownChart | undefined) {
+  const machine = snapshot as AnyMachineSnapshot | undefined;
+  const active = activeOf(snapshot);
+  return {
+    machine: chart?.key ?? null,
+    active,
+    tags: machine?.tags instanceof Set ? [...machine.tags] : [],
+    accepts: chart && machine ? acceptedBy(machine, chart, active) : [],
+    context: shown(machine?.context ?? null),
+  };
+}
+
+function shownStep(recorded: RecordedStep, chart: KnownChart | undefined): Step {
+  const { path, event, snapshot } = recorded.seen;
+  const step = stepOf(recorded);
+  const name = chart?.names.get(step.event);
+  // The payload of an event handled in a thread is not available here.
+  const detail = step.event === event.type ? detailOf(path, event, name) : '';
+  return {
+    ...step,
+    ...(name && { name }),
+    ...(detail && { detail }),
+    context: shown(contextOf(snapshot) ?? null),
+  };
+}
+
+const line = (
+  { atMs, path }: { readonly atMs: number; readonly path: string },
+  kind: LogKind,
+): Omit<LogRow, 'text' | 'seq'> => ({ atMs, kind, path });
+
+function stepOf({ seen, seq, refusedBy }: RecordedStep): Omit<Step, 'context'> {
+  const { atMs, event, snapshot, transitions } = seen;
+  const shown = transitions === undefined ? threadShowOf(snapshot) : undefined;
+  const step = {
+    seq,
+    atMs,
+    event: shown?.event ?? event.type,
+    active: activeOf(snapshot),
+    taken: shown?.taken ?? takenIds(transitions ?? []),
+  };
+  return refusedBy === undefined ? step : { ...step, refusedBy };
+}
+
+/** Users cannot send XState's built-in events or wildcards. */
+const isSendable = (event: string): boolean => event !== '' && !/^xstate\.|\*$/.test(event);
+
+function acceptedBy(
+  snapshot: AnyMachineSnapshot,
+  { transitions }: KnownChart,
+  active: readonly string[],
+): Accepted[] {
+  const guards = new Map<string, string | undefined>();
+  for (const state of ['', ...active])
+    for (const one of transitions.get(state) ?? [])
+      if (isSendable(one.event) && guards.get(one.event) === undefined)
+        guards.set(one.event, guardOf(one));
+  return [...guards].map(([event, guard]) => {
+    const verdict = canTake(snapshot, { type: event });
+    const isEnabled = verdict !== 'no';
+    return verdict === 'yes' || guard === undefined
+      ? { event, isEnabled }
+      : { event, isEnabled, guard };
+  });
+}
+
+function canTake(snapshot: AnyMachineSnapshot, event: EventObject): 'yes' | 'no' | 'needs_data' {
+  let readsData = false;
+  const watched = new Proxy(event, {
+    get: (_, key) => ((readsData ||= key !== 'type'), Reflect.get(event, key)),
+    has: (_, key) => ((readsData ||= key !== 'type'), key in event),
+  });
+
+  try {
+    if (snapshot.can(watched)) return 'yes';
+    return readsData ? 'needs_data' : 'no';
+  } catch {
+    // A guard that reads the payload throws if there is none.
+    return 'needs_data';
+  }
+}
+
+/** A bounded log that tracks which rows have not been sent yet. */
+class Log {
+  readonly #rows = new Ring<LogRow>(LOG_ROWS_MAX);
+  #seq = 0;
+  #sentSeq = 0;
+
+  get hasFresh(): boolean {
+    return this.#seq > this.#sentSeq;
+  }
+
+  /** The sequence number of the newest row. */
+  get seq(): number {
+    return this.#seq;
+  }
+
+  /** Appends a row. Its state and guard can be filled in while `isOpen` returns true. */
+  write(row: Omit<LogRow, 'seq'>): OpenRow {
+    // The row is numbered in place, because a copy would be made for every event.
+    const numbered = row as OpenRow;
+    numbered.seq = ++this.#seq;
+    this.#rows.push(numbered);
+    return numbered;
+  }
+
+  isOpen({ seq }: LogRow): boolean {
+    return seq > this.#sentSeq;
+  }
+
+  all(): LogRow[] {
+    return this.#rows.toArray();
+  }
+
+  takeFresh(): LogRow[] {
+    const fresh = this.#rows.newest(this.#seq - this.#sentSeq);
+    this.#sentSeq = this.#seq;
+    return fresh;
+  }
+}

@@ -1,0 +1,77 @@
+/**
+ * The routes of the Cluster page, and with `?app=NAME` of an app's Actors tab. Commands need the
+ * permission to send events, or to change that app.
+ */
+import type { Context, Hono } from 'hono';
+import { z } from 'zod';
+import { jsonIn } from '../../../../machines/kernel/json.ts';
+import { respondWith, refuse, type Reply, type Env } from './replies.ts';
+import type { ClusterRequest, InspectorRequest } from './link.types.ts';
+
+/** A repair carries a whole snapshot. */
+const BODY_BYTES_MAX = 8 * 1024 * 1024;
+
+const TARGET = z.union([
+  z.string(),
+  z.strictObject({
+    supervisor: z.string(),
+    state: z.string().optional(),
+    isHeld: z.boolean().optional(),
+  }),
+]);
+
+const COMMAND = z.discriminatedUnion('command', [
+  z.strictObject({ command: z.enum(['pause', 'resume', 'retry', 'delete']), target: TARGET }),
+  z.strictObject({ command: z.literal('replay'), target: z.union([TARGET, z.int()]) }),
+  z.strictObject({
+    command: z.literal('repair'),
+    target: z.string(),
+    rev: z.int().optional(),
+    snapshot: z.record(z.string(), z.unknown()).optional(),
+  }),
+]);
+
+export function addClusterRoutes(
+  app: Hono<Env>,
+  askTree: (context: Context<Env>, request: InspectorRequest) => Promise<Reply>,
+): void {
+  const ask = (context: Context<Env>, request: ClusterRequest): Promise<Reply> => {
+    const [name, by] = [context.req.query('app'), context.get('user').name];
+    return askTree(
+      context,
+      name ? { what: 'appActors', app: name, question: request, by } : request,
+    );
+  };
+  app.get('/api/cluster', (context) => {
+    const { find = '', supervisor, state, suspended, after } = context.req.query();
+    const isSuspended = suspended === 'true' || undefined;
+    const page =
+      supervisor === undefined ? undefined : { supervisor, state, isHeld: isSuspended, after };
+    return respondWith(context, ask(context, { what: 'cluster', find, page }));
+  });
+  app.get('/api/cluster/actor', (context) => {
+    const { path = '', before } = context.req.query();
+    const page = before ? { before: Number(before) } : {};
+    return respondWith(context, ask(context, { what: 'stored', path, ...page }));
+  });
+  for (const what of ['preview', 'command'] as const)
+    app.post(`/api/cluster/${what}`, async (context) => {
+      const [user, name] = [context.get('user'), context.req.query('app')];
+      if (name && !(user.canChange && user.mayChange(name)))
+        return refuse(context, 'MESH_ERR_INSPECT_READ_ONLY', 'This dashboard is read-only.');
+      if (!name && !user.canSend)
+        return refuse(
+          context,
+          'MESH_ERR_INSPECT_READ_ONLY',
+          'The inspector is read-only. Start it with `allowSend: true` to change actors.',
+        );
+      const fits = Number(context.req.header('content-length') ?? Number.NaN) <= BODY_BYTES_MAX;
+      const body = COMMAND.safeParse(fits ? jsonIn(await context.req.text()) : undefined);
+      if (body.success) return respondWith(context, ask(context, { what, order: body.data }));
+      return refuse(
+        context,
+        'MESH_ERR_INSPECT_REQUEST',
+        `The body must be a command of at most ${BODY_BYTES_MAX} bytes: ${z.prettifyError(body.error)}`,
+      );
+    });
+}

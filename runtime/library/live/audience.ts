@@ -1,0 +1,279 @@
+/** The clients that follow one actor through this process. They share one subscription. */
+import { hash } from 'node:crypto';
+import type { UnderlyingSource } from 'node:stream/web';
+import type { AnyMachineSnapshot, Subscription } from 'xstate';
+import type { Tree } from '../../../supervisor/index.ts';
+import { liveError } from './errors.ts';
+import type { Frame } from './live.types.ts';
+import { changeAlike, diff, reusing } from './patch.ts';
+import { isAllowed, notAllowed, viewFor, type Viewing } from './view.ts';
+
+/** Commits that follow each other more closely than this are shown together. */
+const FRAME_MS = 50;
+/** A comment this often keeps proxies from closing the stream, and shows clients that it works. */
+const HEARTBEAT_MS = 15_000;
+/** The subscription outlasts a poll by at least this long, so that the next poll needs no query. */
+const LINGER_MS = 15_000;
+
+const encoder = new TextEncoder();
+const HEARTBEAT = encoder.encode(':\n\n');
+
+/** One commit as one user sees it. `state` has the whole context, which `view` replaces. */
+type Shown = { readonly rev: number; readonly state: object; readonly view: unknown };
+
+const stateOf = ({ state, view }: Shown): object => ({ ...state, context: view });
+
+interface Host extends Viewing {
+  readonly recheckMs: number;
+  readonly version: string | undefined;
+  /** Counts a user as present until the result is called. */
+  enter(user: unknown, pollMs?: number): (() => void) | undefined;
+  onViewError(error: unknown): void;
+  /** Also called when the tree stops. */
+  onDeleted(): void;
+  onClose(): void;
+}
+
+/** A client's polling interval, the newest revision that it knows of, and the digest of its state. */
+export type Poll = { readonly everyMs: number; readonly rev: number; readonly seen: string };
+
+interface Watcher {
+  readonly user: unknown;
+  readonly endsMs: number;
+  readonly maySplice: boolean;
+  /** Undefined until the actor has been read, and after the client has left. */
+  stream: ReadableStreamDefaultController<Uint8Array> | undefined;
+  sent: Shown | undefined;
+  hasUnread: boolean;
+  leave: (() => void) | undefined;
+}
+
+export class Audience {
+  readonly #tree: Tree;
+  readonly #path: string;
+  readonly #host: Host;
+  readonly #watchers = new Set<Watcher>();
+  readonly #heartbeatMs: number;
+  readonly #heartbeat: NodeJS.Timeout;
+  #lingersUntilMs = 0;
+  #subscription: Subscription | undefined;
+  #frameTimer: NodeJS.Timeout | undefined;
+  #rev = -1;
+  /** The newest commit, until `#state` is computed from it. */
+  #unread: AnyMachineSnapshot | undefined;
+  #state: { readonly status: string; readonly context?: unknown } = { status: 'active' };
+  #end: 'finished' | 'interrupted' | undefined;
+  /** The last frame for clients that can splice, and for those that cannot. */
+  readonly #lastFrames = new Map<boolean, { from: Shown; to: Shown; bytes: Uint8Array }>();
+
+  constructor(tree: Tree, path: string, host: Host) {
+    this.#tree = tree;
+    this.#path = path;
+    this.#host = host;
+    this.#heartbeatMs = Math.min(HEARTBEAT_MS, host.recheckMs / 4);
+    this.#heartbeat = setInterval(() => this.#beat(), this.#heartbeatMs).unref();
+  }
+
+  /** Returns one server-sent event with this user's whole view, unless the client already has it. */
+  async poll(user: unknown, { everyMs, rev, seen }: Poll): Promise<string> {
+    this.#lingersUntilMs = performance.now() + LINGER_MS;
+    if (this.#rev < rev || seen === '0') await this.#read();
+
+    const state = this.#orRefuse(() => {
+      const shown = this.#shownTo(user);
+      return shown && JSON.stringify(stateOf(shown));
+    });
+    if (!this.#end) this.#host.enter(user, everyMs)?.();
+
+    const digest = hash('sha256', state, 'base64url').slice(0, 22);
+    const head = JSON.stringify({ rev: this.#rev, digest, isLast: this.#end && true });
+    return `data: ${head.slice(0, -1)},${digest === seen ? '"changes":[]' : `"state":${state}`}}\n\n`;
+  }
+
+  /** Returns a stream of server-sent events, which starts with this user's whole view. */
+  async join(user: unknown, { signal, headers }: Request): Promise<ReadableStream<Uint8Array>> {
+    // The random part keeps the clients that connected together from reconnecting together.
+    const lifeMs = (this.#host.recheckMs - this.#heartbeatMs) * (1 - Math.random() / 5);
+    const endsMs = performance.now() + lifeMs;
+    const watcher: Watcher = {
+      user,
+      endsMs,
+      maySplice: headers.has('mesh-splice'),
+      stream: undefined,
+      sent: undefined,
+      hasUnread: false,
+      leave: undefined,
+    };
+    this.#watchers.add(watcher);
+
+    try {
+      // A client that reconnects may have seen a commit that this process has not polled yet.
+      await this.#read();
+      const first = this.#orRefuse(() => this.#frameFor(watcher));
+      if (!this.#end) watcher.leave = this.#host.enter(user);
+
+      signal.addEventListener('abort', () => this.#dismiss(watcher));
+      let endPull: (() => void) | undefined;
+      const source: UnderlyingSource<Uint8Array> = {
+        start: (stream) => {
+          stream.enqueue(first);
+          watcher.stream = stream;
+          if (this.#end || signal.aborted) this.#dismiss(watcher);
+        },
+        // This stays pending while the client keeps up, which saves two pulls for each frame.
+        pull: () => {
+          watcher.hasUnread = false;
+          return new Promise((resolve) => ((endPull = resolve), this.#update(watcher)));
+        },
+        cancel: () => this.#remove(watcher),
+      };
+      // A stream calls `size` only for a chunk that it has to queue.
+      return new ReadableStream(source, {
+        size: () => ((watcher.hasUnread = true), endPull?.(), 1),
+      });
+    } catch (error) {
+      this.#remove(watcher);
+      throw error;
+    }
+  }
+
+  /** Ends all streams. Their clients reconnect, unless the actor has finished. */
+  close(isFinished = false): void {
+    if (this.#end) return;
+    this.#end = isFinished ? 'finished' : 'interrupted';
+    this.#subscription?.unsubscribe();
+    clearInterval(this.#heartbeat);
+    clearTimeout(this.#frameTimer);
+    this.#host.onClose();
+    for (const watcher of this.#watchers) {
+      if (isFinished) this.#update(watcher);
+      if (watcher.stream) this.#dismiss(watcher);
+    }
+  }
+
+  async #read(): Promise<void> {
+    const actor = this.#tree.actor(this.#path);
+    // Subscribe first, so that a deletion right after the read is noticed.
+    this.#subscription ??= actor.subscribe({
+      next: (snapshot: AnyMachineSnapshot) => this.#saw(snapshot),
+      complete: () => {
+        const isFinished = (this.#unread ?? this.#state).status === 'done';
+        if (!isFinished) this.#host.onDeleted();
+        this.close(isFinished);
+      },
+    });
+    this.#saw((await this.#tree.read(this.#path)) ?? actor.getSnapshot());
+
+    if (this.#end === 'interrupted')
+      throw liveError(
+        'MESH_ERR_LIVE_UNAVAILABLE',
+        'The actor was deleted or is unreadable, or its tree has stopped.',
+      );
+  }
+
+  /** Returns the first answer to a request, or throws the reason why there is none. */
+  #orRefuse<Answer>(render: () => Answer | undefined): Answer {
+    try {
+      const answer = render();
+      if (answer) return answer;
+    } catch (cause) {
+      this.#host.onViewError(cause);
+      throw liveError('MESH_ERR_LIVE_UNAVAILABLE', 'The view failed.', { cause });
+    }
+    throw notAllowed();
+  }
+
+  #saw(snapshot: AnyMachineSnapshot): void {
+    const rev = this.#tree.cluster?.revOf(snapshot) ?? 0;
+    if (rev <= this.#rev || this.#end) return;
+    this.#rev = rev;
+    this.#unread = snapshot;
+    // The timer keeps the clients from delaying the commit that reported this snapshot.
+    this.#frameTimer ??= setTimeout(() => this.#publish(), 0);
+  }
+
+  #publish(): void {
+    const rev = this.#rev;
+    this.#frameTimer = setTimeout(() => {
+      this.#frameTimer = undefined;
+      if (this.#rev !== rev) this.#publish();
+    }, FRAME_MS);
+    for (const watcher of this.#watchers) this.#update(watcher);
+  }
+
+  /** A client that has not read its last frame is skipped, and later gets one frame for all it missed. */
+  #update(watcher: Watcher): void {
+    const { stream, hasUnread, sent } = watcher;
+    if (!stream || (!this.#end && (hasUnread || sent?.rev === this.#rev))) return;
+    try {
+      const frame = this.#frameFor(watcher);
+      if (frame) return stream.enqueue(frame);
+    } catch (error) {
+      this.#host.onViewError(error);
+    }
+    // The client learns the reason when it reconnects.
+    this.#dismiss(watcher);
+  }
+
+  /** Returns undefined if the user is not allowed. */
+  #frameFor(watcher: Watcher): Uint8Array | undefined {
+    const from = watcher.sent;
+    const to = (watcher.sent = this.#shownTo(watcher.user));
+    if (!to) return undefined;
+
+    const isLast = this.#end === 'finished' || undefined;
+    const last = this.#lastFrames.get(watcher.maySplice);
+    // Most views change in the same way, so most clients can share one frame.
+    const isSameStep = from && from.rev === last?.from.rev && to.rev === last.to.rev && !isLast;
+    if (isSameStep && changeAlike(last.from.view, last.to.view, from.view, to.view))
+      return last.bytes;
+    const { rev } = to;
+    const frame: Frame = from
+      ? { rev, changes: diff(stateOf(from), stateOf(to), watcher.maySplice), isLast }
+      : { rev, state: stateOf(to), isLast };
+    // `node:http` would wrap any other array in a Buffer for each client.
+    const bytes = Buffer.from(encoder.encode(`data: ${JSON.stringify(frame)}\n\n`).buffer);
+    if (from) this.#lastFrames.set(watcher.maySplice, { from, to, bytes });
+    return bytes;
+  }
+
+  #shownTo(user: unknown): Shown | undefined {
+    if (this.#unread) {
+      const { status, value, tags, context } = this.#unread;
+      const read = { value, tags: [...(tags ?? [])], context };
+      // A finished actor may be stored without its state. Its clients keep the last one.
+      const all = {
+        ...(context === undefined ? this.#state : read),
+        status,
+        version: this.#host.version,
+      };
+      this.#state = reusing(this.#state, all) as typeof all;
+      this.#unread = undefined;
+    }
+    const { context } = this.#state;
+    if (!isAllowed(this.#host, context, user)) return undefined;
+    return { rev: this.#rev, state: this.#state, view: viewFor(this.#host, context, user) };
+  }
+
+  #beat(): void {
+    for (const watcher of this.#watchers)
+      if (watcher.stream && watcher.endsMs < performance.now()) this.#dismiss(watcher);
+      else if (!watcher.hasUnread) watcher.stream?.enqueue(HEARTBEAT);
+    this.#closeIfUnused();
+  }
+
+  #dismiss(watcher: Watcher): void {
+    watcher.stream?.close();
+    this.#remove(watcher);
+  }
+
+  #remove(watcher: Watcher): void {
+    watcher.stream = undefined;
+    if (this.#watchers.delete(watcher)) watcher.leave?.();
+    this.#closeIfUnused();
+  }
+
+  #closeIfUnused(): void {
+    if (this.#watchers.size === 0 && this.#lingersUntilMs <= performance.now()) this.close();
+  }
+}

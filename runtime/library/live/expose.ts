@@ -1,0 +1,85 @@
+/** Serves the actors of one keyed supervisor over HTTP. */
+import type {
+  EventAt,
+  SnapshotAt,
+  SupervisorPathOf,
+  Tree,
+  TreeSpec,
+  TypedTree,
+} from '../../../supervisor/index.ts';
+import { liveError } from './errors.ts';
+import type { Options } from './handler.ts';
+import type * as Live from './live.types.ts';
+
+type Schemas = Readonly<Record<string, Live.Schema>>;
+type ContextOf<Snapshot> = Snapshot extends { context: infer Context } ? Context : never;
+
+/** `expose` for a tree whose spec is computed. Annotate the first parameter of `view` to type it. */
+export function expose<Untyped extends Tree, Context, User, Events extends Schemas, View>(
+  tree: Untyped,
+  supervisor: string extends Parameters<Untyped['supervisor']>[0] ? string : never,
+  options: Live.ExposeOptions<Context, User, Events, View>,
+): Live.Exposed<Live.ClientEvent<Events>, View, Live.Chart, User>;
+/**
+ * Returns a fetch handler for the actors of a keyed supervisor. `GET` follows an actor with server-sent
+ * events, and `POST` sends it an event. Pass the key to `handle`; a direct call takes the last segment
+ * of the URL's path. The client is `connect` from the `/client` entry point. Throws MESH_ERR_LIVE_SETUP.
+ *
+ * @example
+ * const rooms = expose(tree, 'chat/room', {
+ *   user: (request) => session(request),
+ *   events: { say: z.object({ text: z.string().max(2000) }) },
+ *   view: ({ messages }) => ({ messages }),
+ * });
+ * app.all('/rooms/:key', (c) => rooms.handle(c.req.raw, { key: c.req.param('key') }));
+ */
+export function expose<
+  Root extends TreeSpec,
+  const Path extends SupervisorPathOf<Root> & string,
+  User extends Live.UserOf<EventAt<Root, `${Path}/key`>>,
+  Events extends Live.SchemasFor<EventAt<Root, `${Path}/key`>, Events>,
+  View,
+>(
+  tree: TypedTree<Root>,
+  supervisor: Path,
+  options: Live.ExposeOptions<ContextOf<SnapshotAt<Root, `${Path}/key`>>, User, Events, View>,
+): Live.Exposed<Live.ClientEvent<Events>, View, SnapshotAt<Root, `${Path}/key`>, User>;
+export function expose(given: unknown, supervisor: string, typed: unknown): Live.Exposed {
+  const tree = given as Tree;
+  const options = typed as Options;
+  checkArguments(tree, supervisor, options);
+
+  // Programs that expose nothing do not load the handler.
+  const loaded = import('./handler.ts').then(({ createHandler }) =>
+    createHandler(tree, supervisor, options),
+  );
+  const handle: Live.Exposed['handle'] = async (request, caller) =>
+    (await loaded).handle(request, caller);
+  return Object.assign(async (request: Request) => (await loaded).handleByUrl(request), { handle });
+}
+
+function checkArguments(tree: Tree, supervisor: string, options?: Partial<Options>): void {
+  const demand = (condition: unknown, rule: string): void => {
+    if (!condition) throw liveError('MESH_ERR_LIVE_SETUP', `Cannot expose ${supervisor}: ${rule}.`);
+  };
+  const { user, events, view, allow, recheckMs, presence = false, version = '' } = options ?? {};
+  const { graceMs } = Object(presence) as { graceMs?: number };
+
+  demand(tree?.cluster?.logicOf(`${supervisor}/key`), 'the tree has no such keyed supervisor');
+  demand(typeof user === 'function' || !('user' in Object(options)), '`user` must be a function');
+  demand(typeof view === 'function', '`view` must be a function');
+  demand(allow === undefined || typeof allow === 'function', '`allow` must be a function');
+  demand(typeof version === 'string', '`version` must be a string');
+  demand(['boolean', 'object'].includes(typeof presence), '`presence` must be true or an object');
+  for (const [name, ms] of Object.entries({ recheckMs, 'presence.graceMs': graceMs }))
+    demand(
+      ms === undefined || (Number.isFinite(ms) && ms >= 100),
+      `\`${name}\` must be a number of at least 100`,
+    );
+
+  demand(events && typeof events === 'object', '`events` must map event types to schemas');
+  for (const [type, schema] of Object.entries(events ?? {})) {
+    demand(schema?.['~standard']?.validate, `events.${type} must be a Standard Schema`);
+    demand(!/^(mesh|xstate)\./.test(type), `the event type ${type} is reserved`);
+  }
+}

@@ -1,0 +1,204 @@
+/** Answers the requests for the actors of one keyed supervisor. */
+import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
+import type { Cluster, Tree } from '../../../supervisor/index.ts';
+import { isOnTrial } from '../storage/keyed/admission.ts';
+import { treeParts, type TreeParts } from '../storage/keyed/tree-parts.ts';
+import { processLogger } from '../../system/process-logger.ts';
+import { Audience, type Poll } from './audience.ts';
+import { liveError, type LIVE_ERRORS } from './errors.ts';
+import type * as Live from './live.types.ts';
+import { postedEvent } from './posted-event.ts';
+import { Presence } from './presence.ts';
+import { checkView, warnDeployment } from './view-check.ts';
+import { isAllowed, notAllowed } from './view.ts';
+
+/** Longer than the default lease, so that one request outlasts a failover. */
+const APPLY_MS = 20_000;
+const RECHECK_MS = 300_000;
+/** Only a renewal shows that a client has vanished without closing its connection. */
+const PRESENCE_RECHECK_MS = 60_000;
+const POLL = /;\s*poll=(\d+);\s*rev=(\d+);\s*seen=([\w-]+)/;
+const IDEMPOTENCY_KEY = /^[ -~]{1,200}$/;
+const STREAM_HEADERS = {
+  'content-type': 'text/event-stream',
+  // These keep compression middleware and nginx from buffering the stream.
+  'cache-control': 'no-store, no-transform',
+  'x-accel-buffering': 'no',
+};
+
+export type Options = Live.ExposeOptions<unknown, unknown, Record<string, Live.Schema>, unknown>;
+type Caller = Parameters<Live.Exposed['handle']>[1];
+
+/** By supervisor, because two handlers for the same actors must count their connections together. */
+const presences = new WeakMap<TreeParts, Map<string, Presence>>();
+
+export function createHandler(tree: Tree, supervisor: string, options: Options) {
+  const parts = treeParts.get(tree.cluster as Cluster) as TreeParts;
+  const { store, toStored, logger } = parts;
+  const presence = presenceFor(tree, parts, supervisor, options);
+  const { view, allow, version, recheckMs = presence ? PRESENCE_RECHECK_MS : RECHECK_MS } = options;
+  const audiences = new Map<string, Audience>();
+  const prefixes = new Set<string>();
+  let hasViewFailed = false;
+
+  if (parts.checkRelease || isOnTrial())
+    warnDeployment(() => checkView(tree, supervisor, options), logger);
+
+  // This release cannot read what a newer one has written, so its clients must reconnect to that one.
+  tree.onReport((report) => {
+    if (report.type === 'cluster_error' && report.cause.code.includes('_JOURNAL_SNAPSHOT_'))
+      audiences.get(String(report.cause.details?.['path']))?.close();
+  });
+
+  function onViewError(path: string, error: unknown): void {
+    const message = `The view of ${path} failed: ${errorMessage(error)}`;
+    processLogger({ level: 'error', message, details: error });
+    if (!hasViewFailed && isOnTrial()) warnDeployment(async () => message);
+    hasViewFailed = true;
+  }
+
+  async function follow(path: string, user: unknown, request: Request): Promise<Response> {
+    const key = path.slice(supervisor.length + 1);
+    const audience =
+      audiences.get(path) ??
+      new Audience(tree, path, {
+        view,
+        allow,
+        version,
+        recheckMs,
+        enter: (visitor, pollMs) => presence?.enter(key, visitor, pollMs),
+        onViewError: (error) => onViewError(path, error),
+        onDeleted: () => presence?.forget(key),
+        onClose: () => audiences.delete(path),
+      });
+    audiences.set(path, audience);
+
+    const poll = pollIn(request);
+    const body = await (poll ? audience.poll(user, poll) : audience.join(user, request));
+    return new Response(body, { headers: { ...STREAM_HEADERS } });
+  }
+
+  async function maySend(path: string, user: unknown, id: string): Promise<boolean> {
+    const snapshot = (await tree.read(path)) ?? tree.actor(path).getSnapshot();
+    if (isAllowed(options, (snapshot as { context?: unknown }).context, user)) return true;
+
+    // The retry of an event that was accepted earlier still gets its receipt.
+    const [earlier] = await store.outcomes([{ path: toStored(path), id: JSON.stringify(id) }]);
+    return earlier !== undefined && earlier.state !== 'unknown';
+  }
+
+  async function send(path: string, user: unknown, request: Request): Promise<Response> {
+    // Another site's form or script cannot set this header without the server's consent.
+    const id = request.headers.get('idempotency-key') ?? '';
+    if (!IDEMPOTENCY_KEY.test(id))
+      return refusal(
+        400,
+        'Set the Idempotency-Key header to a random string of up to 200 characters.',
+      );
+    const event = { ...(await postedEvent(request, options.events)), user };
+    // The prefix keeps clients from using up the ids of the server's own events.
+    const how = { id: `client:${id}`, until: 'applied', timeoutMs: APPLY_MS } as const;
+    if (allow && !(await maySend(path, user, how.id))) throw notAllowed();
+
+    // An owner with an older library does not say whether a transition took the event.
+    const { isHandled = true, rev = 0 } = await tree.sendDurably(path, event, how);
+    return Response.json({ isHandled, rev });
+  }
+
+  async function identify(request: Request, caller: Caller): Promise<unknown> {
+    if ('user' in caller) return caller.user;
+    if (options.user) return options.user(request, caller.key);
+    const message = `Set the option \`user\` for ${supervisor}, or pass \`user\` to \`handle\`.`;
+    throw liveError('MESH_ERR_LIVE_SETUP', message);
+  }
+
+  async function handle(request: Request, caller: Caller): Promise<Response> {
+    const { method } = request;
+    if (method !== 'GET' && method !== 'POST') return refusal(405, 'Use GET or POST.');
+    const path = `${supervisor}/${caller?.key ?? ''}`;
+    if (!tree.cluster?.logicOf(path))
+      return refusal(404, 'The key must have 1 to 200 characters, and no slash.');
+
+    let user: unknown;
+    try {
+      user = await identify(request, caller);
+      if (!user) return responseTo(notAllowed());
+      return await (method === 'GET' ? follow : send)(path, user, request);
+    } catch (error) {
+      // The app's own errors go to its framework, which may choose the status from them.
+      const response = user && error instanceof CodedError ? responseTo(error) : undefined;
+      const { status = 500 } = response ?? (Object(error) as { status?: number });
+      if (status >= 500) {
+        const { cause } = Object(error) as Error;
+        const message = `${method} for ${path} failed: ${errorMessage(error)}${cause ? ` ${errorMessage(cause)}` : ''}`;
+        logger?.({ level: 'error', message, details: cause ?? error });
+      }
+      if (!response) throw error;
+      return response;
+    }
+  }
+
+  async function handleByUrl(request: Request): Promise<Response> {
+    const { pathname } = new URL(request.url);
+    const keyAt = pathname.lastIndexOf('/') + 1;
+    const key = decoded(pathname.slice(keyAt));
+
+    if (key && prefixes.size < 2 && prefixes.add(pathname.slice(0, keyAt)).size === 2) {
+      const message = `Requests for ${supervisor} differ in the path before the key: ${[...prefixes].join(' and ')}. Only the last segment selects the actor, so middleware may have checked another key. Pass the checked key: \`handler.handle(request, { key, user })\`.`;
+      logger?.({ level: 'warn', message });
+    }
+    return handle(request, { key });
+  }
+
+  return { handle, handleByUrl };
+}
+
+function presenceFor(tree: Tree, parts: TreeParts, supervisor: string, { presence }: Options) {
+  if (!presence) return undefined;
+  const graceMs = presence === true ? undefined : presence.graceMs;
+  const all = presences.get(parts) ?? new Map<string, Presence>();
+  if (!all.has(supervisor)) all.set(supervisor, new Presence(tree, parts, supervisor, graceMs));
+  presences.set(parts, all);
+  return all.get(supervisor);
+}
+
+function pollIn({ headers }: Request): Poll | undefined {
+  const [, everyMs, rev, seen] = POLL.exec(headers.get('accept') ?? '') ?? [];
+  return seen ? { everyMs: Number(everyMs), rev: Number(rev), seen } : undefined;
+}
+
+function decoded(segment: string): string {
+  try {
+    return decodeURIComponent(segment);
+  } catch {
+    // The caller refuses an empty key.
+    return '';
+  }
+}
+
+function refusal(
+  status: number,
+  message: string,
+  code: keyof typeof LIVE_ERRORS = 'MESH_ERR_LIVE_REFUSED',
+  more?: object,
+): Response {
+  const headers = status === 405 ? { allow: 'GET, POST' } : {};
+  return Response.json({ code, message, ...more }, { status, headers });
+}
+
+/** The messages of the tree's errors stay on the server, because they may describe its data. */
+function responseTo({ code, message, details }: CodedError): Response {
+  if (code === 'MESH_ERR_LIVE_REFUSED') return refusal(Number(details?.['status'] ?? 400), message);
+  if (code === 'MESH_ERR_LIVE_EVENT_INVALID') return refusal(422, message, code, details);
+  if (code === 'MESH_ERR_CLUSTER_LETTER_INVALID') {
+    // The app's own `user` or schema has returned something that is not plain data.
+    processLogger({ level: 'error', message });
+    return refusal(422, 'The event cannot be stored.', 'MESH_ERR_LIVE_EVENT_FAILED');
+  }
+  const reason = code === 'MESH_ERR_JOURNAL_EVENT_REFUSED' && details?.['reason'];
+  if (reason === 'dead_letter')
+    return refusal(422, 'The event crashed the actor.', 'MESH_ERR_LIVE_EVENT_FAILED');
+  if (reason === 'finished' || reason === 'deleted')
+    return refusal(410, `The actor is ${reason}.`, 'MESH_ERR_LIVE_ACTOR_GONE');
+  return refusal(503, `The actor is not available (${code}).`, 'MESH_ERR_LIVE_UNAVAILABLE');
+}

@@ -1,0 +1,103 @@
+/** The options of `startTree`, which its Node and browser versions share. */
+import type { LevelLogger } from '../../supervisor/callbacks.ts';
+import type {
+  AnyChildSpec,
+  Journal,
+  LogLine,
+  Logger,
+  TreeOptions,
+} from '../../supervisor/index.ts';
+import { OPTION_FIELDS, type FieldsOf } from '../../supervisor/unknown-fields.ts';
+import type { InspectorOptions } from './inspector/inspector.types.ts';
+import type { PostgresJournal } from './storage/postgres/postgres-journal.ts';
+
+/** Options for `startTree`. Every option has a default. */
+export interface StartTreeOptions extends Omit<
+  Partial<TreeOptions>,
+  'journal' | 'inspect' | 'logger'
+> {
+  /**
+   * Receives the tree's log lines. It can also be `console`, or another object with `info`, `warn` and
+   * `error` methods. By default, `log` actions of machines go to standard output, as
+   * with `createActor`, and warnings and errors become process warnings. In a browser, the default is `console`.
+   */
+  readonly logger?: Logger | LevelLogger;
+  /**
+   * Storage for children with `resume: 'snapshot'`, whose state then survives restarts and `kill
+   * -9`. One of:
+   * - A path to a SQLite file, which is created if missing and closed when the tree stops.
+   * - A `Journal`, which the caller must close.
+   * - A `postgres://…` URL or `postgresJournal(…)`, which lets several processes share the children
+   *   of `keyed` supervisors.
+   */
+  readonly journal?: string | Journal | PostgresJournal | undefined;
+  /**
+   * Serves the inspector on 127.0.0.1 and keeps the process alive while the tree runs. `true` picks
+   * a free port and makes the inspector read-only. A function or observer instead receives XState's
+   * inspection events, as with `createActor`. Default: `false`.
+   */
+  readonly inspect?: boolean | InspectorOptions | TreeOptions['inspect'];
+  /**
+   * Stops the tree gracefully on SIGINT (Ctrl-C) and SIGTERM, like `stop()`. A program that awaits
+   * `ended` stays alive until the tree has stopped, and then has five seconds to exit before the
+   * signal terminates it. A second signal terminates it immediately. A program with its own
+   * listener for the signal is never terminated. It has no effect in a browser. Default: `false`.
+   */
+  readonly stopOnSignals?: boolean;
+  /**
+   * Records an OpenTelemetry span for each step of a durable actor, and stores the trace context
+   * with messages, so that a trace continues across processes and restarts. It needs the
+   * `@opentelemetry/api` package and a registered SDK. Default: `false`.
+   */
+  readonly tracing?: boolean;
+  /**
+   * Checks the tree and its machines against the stored actors first, and rejects with
+   * MESH_ERR_CLUSTER_RELEASE_REFUSED if they cannot continue. A deployment with `mesh` always
+   * checks. Default: `false`.
+   */
+  readonly checkRelease?: boolean;
+  /**
+   * The stored paths of supervisors or children that you have removed from the tree. Their actors,
+   * messages and dead letters are deleted for good, once the deployment has succeeded and no process
+   * runs them. Default: none.
+   */
+  readonly drop?: readonly string[];
+}
+
+export const START_FIELDS = {
+  ...OPTION_FIELDS,
+  stopOnSignals: true,
+  tracing: true,
+  checkRelease: true,
+  drop: true,
+  inspect: {
+    port: true,
+    allowSend: true,
+    title: true,
+    flows: true,
+    follow: true,
+    allowedHosts: true,
+    pageDir: true,
+  } satisfies FieldsOf<InspectorOptions>,
+} satisfies FieldsOf<StartTreeOptions>;
+
+export const isObserver = (
+  inspect: StartTreeOptions['inspect'],
+): inspect is NonNullable<TreeOptions['inspect']> =>
+  typeof inspect === 'function' || (typeof inspect === 'object' && 'next' in inspect);
+
+const NO_JOURNAL: LogLine = {
+  level: 'warn',
+  message:
+    'Some children set `resume`, but the tree has no `journal`, so their state is not saved.',
+};
+
+const isDurable = (spec: AnyChildSpec): boolean =>
+  spec.type === 'supervisor'
+    ? (spec.children ?? []).some(isDurable)
+    : (spec.resume ?? 'fresh') !== 'fresh';
+
+/** Call this for a tree without a journal. */
+export function warnIfDurable(spec: AnyChildSpec, logger: Logger): void {
+  if (isDurable(spec)) logger(NO_JOURNAL);
+}

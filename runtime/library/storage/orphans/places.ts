@@ -1,0 +1,81 @@
+/** Finds the child spec that a stored actor belongs to, without starting the tree. */
+import {
+  isSupervisorSpec,
+  resumeOf,
+  type AnyChildSpec,
+} from '../../../../supervisor/child-spec.ts';
+import { FormerPaths, fixedChildren, isWithin } from '../../../../supervisor/former-paths.ts';
+import type { Journal, SupervisorSpec } from '../../../../supervisor/index.ts';
+import { parsed } from '../../../../supervisor/keyed/records.ts';
+
+type Placement =
+  /** `place` is undefined for an added child whose spec only `startChild` knows. */
+  | { readonly type: 'placed'; readonly place: string | undefined }
+  /**
+   * `name` is the first part of the actor's name that the tree lacks. If its supervisor is in the
+   * tree, `vacancy` is the name that its spec would have.
+   */
+  | { readonly type: 'missing'; readonly name: string; readonly vacancy: string | undefined };
+
+export class Places {
+  /** All specs by stored name. A template has the name of a child with its ID. */
+  readonly specs = new Map<string, AnyChildSpec>();
+  /** The stored names of the children with a fixed path. */
+  readonly fixed: ReadonlySet<string>;
+  readonly formerPaths: FormerPaths;
+  readonly #journal: Journal;
+
+  constructor(root: SupervisorSpec, journal: Journal) {
+    this.#journal = journal;
+    this.formerPaths = FormerPaths.in(root);
+    this.fixed = new Set(fixedChildren(root).map(([path]) => this.formerPaths.toStored(path)));
+    this.#add(root, root.id);
+  }
+
+  #add(spec: AnyChildSpec, path: string): void {
+    this.specs.set(this.formerPaths.toStored(path), spec);
+    if (!isSupervisorSpec(spec)) return;
+    const { children = [], templates = [] } = spec;
+    for (const child of [...children, ...templates]) this.#add(child, `${path}/${child.id}`);
+  }
+
+  find(actor: string): Placement {
+    const ids = actor.split('/');
+    const names = ids.map((_, at) => ids.slice(0, at + 1).join('/'));
+    const start = names.findLastIndex((name) => this.fixed.has(name));
+    const missing = (from: number, vacancy?: string): Placement => {
+      const { moves } = this.formerPaths;
+      const isGone = (name: string) => !moves.some((move) => isWithin(move.formerPath, name));
+      return { type: 'missing', name: names.slice(from).find(isGone) ?? actor, vacancy };
+    };
+
+    let place = names[start];
+    if (place === undefined || !this.formerPaths.isInUse(actor)) return missing(start + 1);
+    for (let at = start + 1; at < ids.length; at++) {
+      const spec = this.specs.get(place);
+      if (!spec) return { type: 'placed', place: undefined };
+      if (!isSupervisorSpec(spec)) return missing(at);
+
+      const id = this.#specIdOf(spec, ids[at] as string, `${ids[0]}//child/${names[at]}`);
+      if (id === undefined) return missing(at, `${place}/${ids[at]}`);
+      place = `${place}/${id}`;
+    }
+
+    const spec = this.specs.get(place);
+    if (!spec) return { type: 'placed', place: undefined };
+    return !isSupervisorSpec(spec) && resumeOf(spec) ? { type: 'placed', place } : missing(start);
+  }
+
+  /** Returns an empty ID for an added child without a template. */
+  #specIdOf(
+    { strategy, children = [], templates = [] }: SupervisorSpec,
+    id: string,
+    notePath: string,
+  ) {
+    if (strategy === 'simple_one_for_one') return children[0]?.id;
+    if ([...children, ...templates].some((child) => child.id === id)) return id;
+
+    const note = this.#journal.load(notePath);
+    return note && ((parsed(note.record ?? '{}') as { template?: string }).template ?? '');
+  }
+}

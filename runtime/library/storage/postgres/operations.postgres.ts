@@ -1,0 +1,212 @@
+/** Lists, counts and commands for the PostgreSQL store. See `store.postgres.ts`. */
+import { clusterError } from '../../../../supervisor/keyed/errors.ts';
+import type {
+  Gauges,
+  OperationsStore,
+  StoredCommand,
+} from '../../../../supervisor/keyed/admin/operations-store.ts';
+import { BATCH_MAX, SLOTS, type OptionalTable } from '../../../../supervisor/keyed/store.ts';
+import { UNKNOWN_STATE } from '../../../../supervisor/durable/state-label.ts';
+import { attemptsIn } from '../keyed/attempt-rows.ts';
+import type { Connections, Query } from './connections.postgres.ts';
+import { CALL_QUEUE, UNOWNED, gaugesSql, healthSql, queuedSql } from '../keyed/monitoring.ts';
+import { HAS_LOG, hasTable } from './optional-tables.postgres.ts';
+import { firstPageSql } from '../keyed/pages.ts';
+import { typeBitsOf } from '../keyed/event-ids.ts';
+
+/** The byte of the mask `$1` for a row's slot. The slot of a corrupt row must not overflow. */
+export const MASK_BYTE = `substr($1::bytea, least(slot, ${2 ** 30}) + 1, 1)`;
+
+/** Selects the actors of the supervisor in the first parameter. */
+const BELOW = `path > $1 || '/' AND path < $1 || '0'`;
+const STATE = `coalesce(state, '${UNKNOWN_STATE}')`;
+const AGE = 'round(extract(epoch FROM clock_timestamp() - at) * 1000)';
+
+/** `version` is that of the tables, which `mesh cluster` does not migrate. */
+export function postgresOperations(
+  connections: Connections,
+  version: number,
+  tables: Set<OptionalTable>,
+): OperationsStore {
+  const { query, read, writeSlowly } = connections;
+  const column = async <Value>(run: Query, sql: string, ...values: unknown[]): Promise<Value[]> =>
+    (await run<object>(sql, ...values)).map((row) => Object.values(row)[0] as Value);
+  const has = async (table: OptionalTable) => tables.has(table) || hasTable(read, table);
+
+  return {
+    async supervisors() {
+      if (version < 3)
+        throw clusterError(
+          'MESH_ERR_CLUSTER_PROCESS_OLDER',
+          `The tables have version ${version}, because only an earlier release of the library has used them.`,
+        );
+      return read(`SELECT path, id * ${SLOTS} AS "firstSlot" FROM @.mesh_supervisor ORDER BY path`);
+    },
+
+    hosts: () => read('SELECT name, versions FROM @.mesh_node WHERE lease_until >= now()'),
+
+    unindexed: () =>
+      column(
+        query,
+        `SELECT slot FROM @.mesh_slot AS s
+          WHERE NOT EXISTS (SELECT FROM @.mesh_indexed WHERE slot = s.slot AND owner = s.owner)`,
+      ),
+
+    counts: (supervisor, untilMs) =>
+      read(
+        `SELECT state, count(*) AS actors FROM @.mesh_state WHERE ${BELOW} AND since <= $2 GROUP BY 1`,
+        supervisor,
+        untilMs,
+      ),
+
+    suspendedCounts: (supervisor, untilMs) =>
+      read(
+        `SELECT ${STATE} AS state, count(*) AS held, count(*) - count(rev) AS unsaved FROM @.mesh_hold
+          LEFT JOIN @.mesh_state USING (path) LEFT JOIN @.mesh_actor USING (path)
+          WHERE ${BELOW} AND coalesce(since, 0) <= $2 GROUP BY 1`,
+        supervisor,
+        untilMs,
+      ),
+
+    total: async (supervisor) =>
+      Number(await column(read, `SELECT count(*) FROM @.mesh_actor WHERE ${BELOW}`, supervisor)),
+
+    states: () =>
+      column(
+        read,
+        `WITH RECURSIVE found (label) AS (SELECT min(state) FROM @.mesh_state UNION ALL
+          SELECT (SELECT min(state) FROM @.mesh_state WHERE state > label) FROM found WHERE label IS NOT NULL)
+        SELECT label FROM found WHERE label IS NOT NULL`,
+      ),
+
+    async list(
+      supervisor,
+      { states, untilMs, isHeld: isSuspended, after, limit, field, hasCalls },
+    ) {
+      if (field && !(await has('mesh_field'))) return [];
+      if (hasCalls && !(await has('mesh_call'))) return [];
+
+      const isIn = (table: string) =>
+        `EXISTS (SELECT FROM @.${table} WHERE path = t.path OFFSET 0)`;
+      const filters = `${hasCalls ? `AND ${isIn('mesh_call')}` : ''}
+        ${isSuspended === undefined ? '' : `AND ${isIn('mesh_hold')} = ${isSuspended}`}`;
+      const source =
+        (field && '(SELECT path FROM @.mesh_field WHERE name = $6 AND value = $7)') ||
+        (isSuspended && '@.mesh_hold') ||
+        (hasCalls && '(SELECT DISTINCT path FROM @.mesh_call ORDER BY path)');
+      // LIMIT makes each join a lookup, whatever the statistics say.
+      const lookup = (table: string, columns: string): string => `LEFT JOIN LATERAL (
+        SELECT ${columns} FROM @.${table} WHERE path = t.path LIMIT 1) AS ${table} ON true`;
+      const page = (from: string, where: string): string => `SELECT path, ${STATE} AS state, since
+        FROM ${from} WHERE path > $1 || '/' AND path > $2 AND path < $1 || '0'
+          AND coalesce(since, 0) <= $3 AND ${where} ${filters} ORDER BY path LIMIT $4`;
+      const found =
+        source || !states || states.includes(UNKNOWN_STATE)
+          ? page(
+              `${source || '@.mesh_actor'} AS t ${lookup('mesh_state', 'state, since')}`,
+              `($5::text[] IS NULL OR ${STATE} = ANY ($5))`,
+            )
+          : // Only the index on (state, path) can produce this order without sorting.
+            `SELECT p.* FROM unnest($5::text[]) AS label, LATERAL (
+              ${page('@.mesh_state AS t', 'state BETWEEN label AND label').replace('BY path', 'BY t.state, path')}
+            ) AS p ORDER BY path LIMIT $4`;
+      const sql = `SELECT path, state, since AS "sinceMs", wake_at AS "wakeAtMs", code AS "heldCode",
+          reason AS "heldReason" FROM (${found}) AS t
+        ${lookup('mesh_actor', 'wake_at')} ${lookup('mesh_hold', 'code, reason')} ORDER BY path`;
+      const sought = field ? [field.name, field.value] : [];
+      return read(sql, supervisor, after, untilMs, limit, states ?? null, ...sought);
+    },
+
+    async log(path, { after, before, nowMs, limit, isNewestFirst }) {
+      // The addition keeps the planner off the index on `expires_at`.
+      const sql = `SELECT seq, entry FROM @.mesh_event WHERE path = $1 AND seq > $2 AND seq < $3
+        AND expires_at + 0 > $4 ORDER BY seq ${isNewestFirst ? 'DESC' : ''} LIMIT $5`;
+      return (await has('mesh_event')) ? read(sql, path, after, before, nowMs, limit) : [];
+    },
+
+    entryTimes: (paths) =>
+      read(
+        'SELECT path, since AS "sinceMs" FROM @.mesh_state WHERE path = ANY ($1::text[])',
+        paths,
+      ),
+
+    health: (paths) => read(healthSql('unnest($1::text[]) AS r (path)', version >= 4), paths),
+
+    queued: (path) => read(queuedSql(AGE), path),
+
+    async gauges(max) {
+      const [counts] = await read<Gauges>(gaugesSql(AGE), max);
+      return { ...(counts as Gauges), supervisors: await read(UNOWNED) };
+    },
+
+    async callQueue(name, max) {
+      const rows = (await has('mesh_call')) ? await read<never>(CALL_QUEUE, max, name) : [];
+      return rows[0] ?? { waiting: 0, dueAtMs: null };
+    },
+
+    async exists(path) {
+      const sql = ['actor', 'hold', 'quarantine', 'mail'].map(
+        (of) => `SELECT FROM @.mesh_${of} WHERE path = $1`,
+      );
+      return (await read(`${sql.join(' UNION ALL ')} LIMIT 1`, path)).length > 0;
+    },
+
+    submit: (targets, command) =>
+      column(
+        writeSlowly,
+        `INSERT INTO @.mesh_command (slot, path, command)
+          SELECT slot, path, $1 FROM json_to_recordset($2) AS r (slot int, path text) RETURNING seq`,
+        command,
+        JSON.stringify(targets),
+      ),
+
+    async commands(slots) {
+      const open = `SELECT seq, path, command FROM @.mesh_command
+        WHERE result IS NULL AND ${MASK_BYTE} = '\\x01' ORDER BY seq LIMIT ${BATCH_MAX}`;
+      const sql = `SELECT seq, path, command, ${HAS_LOG} FROM ${firstPageSql(open, 'command', 'seq')}`;
+      const rows = await query<StoredCommand & { hasLog: boolean }>(sql, slots);
+      if (rows[0]?.hasLog) tables.add('mesh_event');
+      return rows.map(({ seq, path, command }) => ({ seq, path, command }));
+    },
+
+    results: (seqs) =>
+      column(
+        read,
+        'SELECT result FROM @.mesh_command WHERE seq = ANY ($1::bigint[]) AND result IS NOT NULL',
+        seqs,
+      ),
+
+    attempts: async () =>
+      version < 3 ? [] : attemptsIn(await read('SELECT path, slot, attempts FROM @.mesh_attempt')),
+
+    clearAttempts: (node) =>
+      connections.sendNow(
+        `DELETE FROM @.mesh_attempt WHERE slot IN (SELECT slot FROM @.mesh_slot WHERE owner = ${node})`,
+      ),
+
+    async deadLetters({ paths, after, limit }) {
+      const chosen =
+        'SELECT * FROM @.mesh_dead_letter WHERE path BETWEEN $1 AND $2 AND seq > $3 ORDER BY seq LIMIT $4';
+      const sql = `SELECT seq, path, event, d.reason, round(extract(epoch FROM now() - d.at) * 1000) AS "ageMs",
+          ${STATE} AS state, since AS "sinceMs", code IS NOT NULL AS "isHeld"
+        FROM (SELECT * FROM ${firstPageSql(chosen, 'event', 'seq')}) AS d
+        LEFT JOIN @.mesh_state USING (path) LEFT JOIN @.mesh_hold USING (path) ORDER BY seq`;
+      return read(sql, ...paths, after, limit);
+    },
+
+    async replay(deadLetters) {
+      // IDs are inserted in the same order as by `post`, so the two cannot deadlock.
+      const sql = `WITH chosen AS (SELECT r.* FROM json_to_recordset($1) AS r (seq bigint, path text, slot int, id text, bits bigint)
+          JOIN @.mesh_dead_letter AS d USING (seq) ORDER BY seq FOR UPDATE OF d),
+        fresh AS (INSERT INTO @.mesh_id (path, id, sender, batch)
+          SELECT path, id, bits, 0 FROM chosen WHERE id IS NOT NULL ORDER BY path COLLATE "C", id COLLATE "C"
+          ON CONFLICT DO NOTHING RETURNING path, id),
+        moved AS (DELETE FROM @.mesh_dead_letter AS d USING chosen AS c
+          WHERE d.seq = c.seq AND (c.id IS NULL OR (c.path, c.id) IN (TABLE fresh))
+          RETURNING d.seq, c.slot, d.path, d.event)
+        INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event FROM moved ORDER BY seq RETURNING 1`;
+      const rows = deadLetters.map(({ type, ...row }) => ({ ...row, bits: typeBitsOf(type) }));
+      return (await writeSlowly(sql, JSON.stringify(rows))).length;
+    },
+  };
+}

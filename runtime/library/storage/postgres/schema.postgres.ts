@@ -1,0 +1,214 @@
+/**
+ * The PostgreSQL tables for keyed actors, and their migrations. `@.` is a placeholder for the
+ * schema.
+ */
+import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { clusterError } from '../../../../supervisor/keyed/errors.ts';
+import { REPLY_SLOT } from '../../../../supervisor/keyed/store.ts';
+import { journalError } from '../../../../supervisor/index.ts';
+import type { Query } from './connections.postgres.ts';
+import { copyGrants } from './privileges.postgres.ts';
+
+export interface Migration {
+  readonly sql: string;
+  /**
+   * The oldest schema version whose programs still work after this step. It must be lower than the
+   * step's own version, so that old and new processes can run side by side: add in one release, and
+   * remove in a later one. A release on trial also migrates, so a step that raises this value must
+   * wait for the end of the trial.
+   */
+  readonly oldest: number;
+  /** A role that may not run this step continues without it, and without the features that need it. */
+  readonly isOptional?: boolean;
+}
+
+/** One step per schema version. Never change a released step. */
+export const MIGRATIONS: readonly Migration[] = [
+  {
+    oldest: 1,
+    sql: `
+      CREATE TABLE @.mesh_schema (version int PRIMARY KEY, oldest int NOT NULL);
+      -- Its slots start at id * 1024.
+      CREATE TABLE @.mesh_supervisor (id int PRIMARY KEY, path text NOT NULL UNIQUE);
+      -- A process. Each of its commits updates this row, and whoever wants its slots deletes the row first.
+      CREATE TABLE @.mesh_node (
+        node        bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+        name        text NOT NULL,
+        lease_until timestamptz NOT NULL,
+        inbox       bigint,
+        versions    json NOT NULL DEFAULT '{}',
+        commits     bigint NOT NULL DEFAULT 0,
+        moves       bigint NOT NULL DEFAULT 0,
+        awake       int NOT NULL DEFAULT 0,
+        commit_ms   float8 NOT NULL DEFAULT 0
+      );
+      CREATE TABLE @.mesh_slot (slot int PRIMARY KEY, owner bigint, version text NOT NULL DEFAULT '');
+      -- Its times are milliseconds since the epoch, by the clock of the owner, like those in the record.
+      CREATE TABLE @.mesh_actor (
+        path       text COLLATE "C" PRIMARY KEY,
+        slot       int NOT NULL,
+        rev        bigint NOT NULL,
+        wake_at    float8,
+        expires_at float8,
+        record     text
+      ) WITH (fillfactor = 50);
+      CREATE INDEX ON @.mesh_actor (wake_at) WHERE wake_at IS NOT NULL;
+      CREATE INDEX ON @.mesh_actor (expires_at) WHERE expires_at IS NOT NULL;
+      -- Letters that no commit has consumed. Truncating it would lock out senders.
+      CREATE TABLE @.mesh_mail (
+        seq   bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+        at    timestamptz NOT NULL DEFAULT now(),
+        slot  int NOT NULL,
+        path  text COLLATE "C" NOT NULL,
+        event text NOT NULL
+      ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = false);
+      CREATE INDEX ON @.mesh_mail (seq) WHERE slot = ${REPLY_SLOT};
+      -- The newest batch of each sender, so that a repeated one is stored once.
+      CREATE TABLE @.mesh_sender (
+        sender bigint PRIMARY KEY, batch bigint NOT NULL, at timestamptz NOT NULL DEFAULT now()
+      );
+      -- Ids of sendDurably, each with the batch that brought it.
+      CREATE TABLE @.mesh_id (
+        path text COLLATE "C", id text COLLATE "C", sender bigint NOT NULL, batch bigint NOT NULL,
+        at timestamptz NOT NULL DEFAULT now(), PRIMARY KEY (path, id)
+      );
+      CREATE INDEX ON @.mesh_id (at);
+      CREATE TABLE @.mesh_dead_letter (
+        seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, at timestamptz NOT NULL DEFAULT now(),
+        path text COLLATE "C" NOT NULL, event text NOT NULL, reason text NOT NULL
+      );
+      CREATE TABLE @.mesh_quarantine (
+        seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, at timestamptz NOT NULL DEFAULT now(),
+        path text COLLATE "C" NOT NULL, record text, code text NOT NULL
+      );
+      CREATE INDEX ON @.mesh_quarantine (path, seq);
+    `,
+  },
+  {
+    oldest: 1,
+    sql: `
+      -- Actors that do not run until a process takes their slot again. Their mail has a negative seq.
+      CREATE TABLE @.mesh_hold (
+        path text COLLATE "C" PRIMARY KEY, slot int NOT NULL, code text NOT NULL, reason text NOT NULL,
+        at timestamptz NOT NULL DEFAULT now()
+      );
+      -- The release of the machine that has last looked at the sleeping actors of a slot.
+      CREATE TABLE @.mesh_survey (slot int PRIMARY KEY, release text NOT NULL);
+    `,
+  },
+  {
+    oldest: 1,
+    sql: `
+      -- The state index. A row is written only when its actor's state changes.
+      CREATE TABLE @.mesh_state (
+        path text COLLATE "C" PRIMARY KEY, state text COLLATE "C" NOT NULL, since float8 NOT NULL, expires_at float8
+      );
+      CREATE INDEX ON @.mesh_state (state, path);
+      CREATE INDEX ON @.mesh_state (expires_at) WHERE expires_at IS NOT NULL;
+      -- The state index of a slot is complete as long as mesh_slot has the same owner.
+      CREATE TABLE @.mesh_indexed (slot int PRIMARY KEY, owner bigint NOT NULL);
+      -- Operators' commands. The commit that applies a command also writes its result.
+      CREATE TABLE @.mesh_command (
+        seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, at timestamptz NOT NULL DEFAULT now(),
+        slot int NOT NULL, path text COLLATE "C" NOT NULL, command text NOT NULL, result text
+      );
+      CREATE INDEX ON @.mesh_command (seq) WHERE result IS NULL;
+      -- How often an actor was started after the death of a process, without finishing its work.
+      CREATE TABLE @.mesh_attempt (path text COLLATE "C" PRIMARY KEY, slot int NOT NULL, attempts int NOT NULL);
+    `,
+  },
+  {
+    oldest: 1,
+    isOptional: true,
+    sql: `
+      -- The first reply or receipt for an ID. Any release that deletes the ID also deletes this row.
+      CREATE TABLE @.mesh_outcome (
+        address text COLLATE "C" PRIMARY KEY, path text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL, outcome text,
+        UNIQUE (path, id), FOREIGN KEY (path, id) REFERENCES @.mesh_id ON DELETE CASCADE
+      );
+      -- A StoredRelease as JSON for each keyed supervisor.
+      CREATE TABLE @.mesh_release (path text PRIMARY KEY, release text NOT NULL);
+    `,
+  },
+];
+
+/** The names of the tables that these steps create. */
+export const tablesOf = (migrations: readonly Migration[]): string[] =>
+  migrations.flatMap(({ sql }) => sql.match(/(?<=CREATE TABLE @\.)\w+/g) ?? []);
+
+export const INSUFFICIENT_PRIVILEGE = '42501';
+export const MIGRATE_HINT =
+  'Start the program once with the role that owns the schema, and then restart its other processes. Other roles keep their grants.';
+
+/** The error for a feature that needs a step that this role has skipped. */
+export const tablesOutdated = (feature: string, schema: string, version: number) =>
+  clusterError(
+    'MESH_ERR_CLUSTER_SETUP',
+    `${feature} needs newer tables than version ${version} in schema ${schema}, and this role may not migrate them.`,
+    { hint: MIGRATE_HINT },
+  );
+
+/**
+ * Migrates the tables and returns their version. Must run in a transaction that holds the schema
+ * lock. Needs no CREATE privilege if only optional steps are missing. Rejects with
+ * MESH_ERR_JOURNAL_SCHEMA_NEWER or MESH_ERR_CLUSTER_SETUP.
+ */
+export async function migrate(
+  query: Query,
+  schema: string,
+  migrations: readonly Migration[],
+  creates: boolean,
+): Promise<number> {
+  const [found] = await query<{ hasSchema: boolean; hasTables: boolean; encoding: string }>(
+    `SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = $1) AS "hasSchema",
+      EXISTS (SELECT FROM pg_tables WHERE schemaname = $1 AND tablename = 'mesh_schema') AS "hasTables",
+      current_setting('server_encoding') AS encoding`,
+    schema,
+  );
+  if (found?.encoding !== 'UTF8' && found?.encoding !== 'SQL_ASCII')
+    throw clusterError(
+      'MESH_ERR_CLUSTER_SETUP',
+      `The database encoding must be UTF8, got ${found?.encoding}.`,
+    );
+  const [{ version, oldest } = { version: 0, oldest: 0 }] = found.hasTables
+    ? await query<{ version: number; oldest: number }>(
+        'SELECT max(version) AS version, max(oldest) AS oldest FROM @.mesh_schema',
+      )
+    : [];
+  if (oldest > migrations.length)
+    throw journalError(
+      'MESH_ERR_JOURNAL_SCHEMA_NEWER',
+      `The tables in schema ${schema} need version ${oldest}, but this program supports only version ${migrations.length}.`,
+      { hint: 'Run the newer program.' },
+    );
+  if (!creates) {
+    if (found.hasTables) return version;
+    throw clusterError('MESH_ERR_CLUSTER_SETUP', `Schema ${schema} has no keyed actor tables.`, {
+      hint: 'Check the URL and the schema. The tables are created when a tree first starts.',
+    });
+  }
+  if (!found.hasSchema) await query(`CREATE SCHEMA "${schema}"`);
+  let reached = version;
+  for (const { sql, oldest, isOptional } of migrations.slice(version))
+    try {
+      await query(
+        `SAVEPOINT step; ${sql}; INSERT INTO @.mesh_schema (version, oldest) VALUES (${reached + 1}, ${oldest})`,
+      );
+      reached++;
+    } catch (cause) {
+      if (codeOf(cause) !== INSUFFICIENT_PRIVILEGE) throw cause;
+      if (!isOptional)
+        throw clusterError(
+          'MESH_ERR_CLUSTER_UNAVAILABLE',
+          `Migrating the tables in schema ${schema} from version ${version} to ${migrations.length} failed: ${errorMessage(cause)}.`,
+          { cause, hint: MIGRATE_HINT },
+        );
+      await query('ROLLBACK TO step');
+      break;
+    }
+  await copyGrants(query, schema, {
+    added: tablesOf(migrations.slice(1)),
+    created: tablesOf(migrations.slice(version)),
+  });
+  return reached;
+}

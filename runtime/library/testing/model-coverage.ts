@@ -1,0 +1,192 @@
+/** Counts how often each transition of a machine is taken during exploration or tests. */
+import {
+  createEmptyActor,
+  type AnyMachineSnapshot,
+  type AnyStateMachine,
+  type EventObject,
+  type AnyActorScope,
+  type InspectionEvent,
+} from 'xstate';
+import { serialize } from '../../../machines/kernel/serialize.ts';
+import { chartOf, triggerOf, transitionIdOf, type Chart } from '../charts/chart.ts';
+import { coverageOf, writeCoverage, type Coverage } from '../charts/coverage.ts';
+import { pinnedFrom } from './pinned.ts';
+import { deadTransitions, transitionsOf, whyMissed } from './uncovered.ts';
+
+/** The transition counts of one machine. */
+export class ModelCoverage {
+  readonly chart: Chart;
+  readonly #machine: AnyStateMachine;
+  readonly #counts = new Map<string, number>();
+  readonly #entered = new Set(['']);
+  readonly #failures = new Map<string, string>();
+  readonly #enqueue = serialize();
+
+  constructor(machine: AnyStateMachine) {
+    this.#machine = machine;
+    this.chart = chartOf(machine);
+  }
+
+  /** Records a step. */
+  add(from: AnyMachineSnapshot, event: EventObject, actorId?: string): void {
+    this.record(
+      ...takenDuring(from, actorId, (scope) => from.machine.transition(from, event, scope)),
+    );
+  }
+
+  /** Records the eventless transitions that the machine takes when it starts. */
+  addStart(input: unknown, actorId?: string): void {
+    this.record(
+      ...takenDuring(undefined, actorId, (scope) => this.#machine.getInitialSnapshot(scope, input)),
+    );
+  }
+
+  /** Records the ids of transitions, and the state that they lead to. */
+  record(ids: readonly string[], to?: AnyMachineSnapshot): void {
+    for (const id of ids) this.#counts.set(id, (this.#counts.get(id) ?? 0) + 1);
+    for (const { path } of to?._nodes ?? []) this.#entered.add(path.join('.'));
+  }
+
+  /** Records the transitions of a step that failed. They do not count as taken. */
+  recordFailure(ids: readonly string[], message: string): void {
+    for (const id of ids) this.#failures.set(id, message);
+  }
+
+  coverage(): Coverage {
+    return coverageOf(this.chart, this.#counts);
+  }
+
+  /**
+   * Lists the transitions that were never taken, as `state: event`. Eventless ones appear as
+   * `always`.
+   */
+  uncovered(): readonly string[] {
+    return Object.keys(this.whyUncovered());
+  }
+
+  /** The reason for each entry of `uncovered`. */
+  whyUncovered(): Record<string, string> {
+    const [all, dead] = [transitionsOf(this.#machine), deadTransitions(this.#machine)];
+    const left = new Set(all.filter(({ id }) => this.#counts.has(id)).map(({ source }) => source));
+    const reasons = new Map<string, Set<string>>();
+    for (const one of all.filter(({ id }) => !this.#counts.has(id))) {
+      const name = `${one.source || this.chart.name}: ${triggerOf(one)}`;
+      const isEntered = this.#entered.has(one.source) || left.has(one.source);
+      const why =
+        dead.get(one.id) ??
+        whyMissed(this.#machine, one, { isEntered, failure: this.#failures.get(one.id) });
+      reasons.set(name, (reasons.get(name) ?? new Set<string>()).add(why));
+    }
+    return Object.fromEntries([...reasons].map(([name, why]) => [name, [...why].join(' ')]));
+  }
+
+  /**
+   * Writes are serialized, so the last one has all counts. Rejects with MESH_ERR_CHART_COVERAGE.
+   */
+  write(file: string): Promise<void> {
+    return this.#enqueue(() => writeCoverage(file, this.coverage()));
+  }
+}
+
+/**
+ * The ids of the transitions that a step takes, including eventless ones and those triggered by
+ * raised events.
+ */
+export function takenBy(
+  from: AnyMachineSnapshot,
+  event: EventObject,
+  actorId?: string,
+): readonly string[] {
+  return takenDuring(from, actorId, (scope) => from.machine.transition(from, event, scope))[0];
+}
+
+function takenDuring(
+  from: AnyMachineSnapshot | undefined,
+  actorId: string | undefined,
+  compute: (scope: AnyActorScope) => AnyMachineSnapshot,
+): [taken: readonly string[], to: AnyMachineSnapshot] {
+  const taken: string[] = [];
+  const scope = inertScope(from, actorId, (seen) => {
+    if (seen.type === '@xstate.microstep') taken.push(...seen._transitions.map(transitionIdOf));
+  });
+  return [taken, pinnedFrom(from, () => compute(scope))];
+}
+
+/** The ids of the transitions that a failed step selected. If a guard threw, it is the first candidate. */
+export function handlerOf(
+  from: AnyMachineSnapshot,
+  event: EventObject,
+  skipsGuards = false,
+): string[] {
+  const all = from._nodes.toReversed().flatMap((node) => node.transitions.get(event.type) ?? []);
+  const first = all.slice(0, 1).map(transitionIdOf);
+  if (skipsGuards) return first;
+  try {
+    return pinnedFrom(from, () => from.machine.getTransitionData(from, event)).map(transitionIdOf);
+  } catch {
+    // The caller already has the guard's error.
+    return first;
+  }
+}
+
+/** A step with more microsteps than this is taken to be endless, unless the machine has its own limit. */
+export const MICROSTEPS_MAX = 10_000;
+
+export class EndlessStep extends Error {
+  constructor(why: string) {
+    super(`The step never ends: ${why}`);
+  }
+}
+
+/** Undefined if the machine starts. Older versions of XState throw the error, and newer ones return it. */
+export function startFailure(
+  machine: AnyStateMachine,
+  input?: unknown,
+  actorId?: string,
+): { readonly error: unknown } | undefined {
+  try {
+    const start = machine.getInitialSnapshot(inertScope(undefined, actorId), input);
+    return start.status === 'error' ? start : undefined;
+  } catch (error) {
+    return { error };
+  }
+}
+
+const nothing = (): void => undefined;
+
+/**
+ * An actor scope in which a machine can transition without effects. It has a parent, so that
+ * `sendParent` works, and a system that knows only the children of `from`.
+ */
+export function inertScope(
+  from?: AnyMachineSnapshot,
+  actorId?: string,
+  inspect: (seen: InspectionEvent) => void = nothing,
+): AnyActorScope {
+  const self = createEmptyActor();
+  Object.assign(
+    self,
+    { _parent: self, id: actorId ?? 'actor' },
+    from && { getSnapshot: () => from },
+  );
+  const spawned = self.system.get;
+  const children = Object.values<{ systemId?: string } | undefined>(from?.children ?? {});
+  const get = (id: string): unknown => spawned(id) ?? children.find((one) => one?.systemId === id);
+  let microsteps = 0;
+  const _sendInspectionEvent = (seen: InspectionEvent): void => {
+    if (seen.type === '@xstate.microstep' && ++microsteps > MICROSTEPS_MAX) {
+      const { machine, value } = seen.snapshot as AnyMachineSnapshot;
+      if (machine.config.options?.maxIterations === undefined)
+        throw new EndlessStep(
+          `after ${MICROSTEPS_MAX} eventless transitions or raised events, the machine is in ${JSON.stringify(value)}. ` +
+            "Break the loop, or set the machine's `options.maxIterations` if the loop is finite.",
+        );
+    }
+    // A child machine reports the steps of its own start to the same system.
+    if (seen.actorRef === self) inspect(seen);
+  };
+  Object.assign(self.system, { get, _sendInspectionEvent });
+  const { id, sessionId, system } = self;
+  const effects = { defer: nothing, emit: nothing, stopChild: nothing, actionExecutor: nothing };
+  return { self, id, sessionId, system, logger: nothing, ...effects };
+}

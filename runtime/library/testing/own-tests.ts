@@ -1,0 +1,147 @@
+/** Generates the tests of a machine that has no separate system under test. */
+import { basename } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import type { AnyStateMachine } from 'xstate';
+import { assertCanSupervise } from '../../../supervisor/xstate/minimum.ts';
+import type { ChartTransition } from '../charts/chart.ts';
+import { chartError } from '../charts/errors.ts';
+import { checkFile, snapshotMode } from './behaviour/check-file.ts';
+import { failureOf } from './failure-text.ts';
+import { ModelCoverage } from './model-coverage.ts';
+import type { ModelTest, ModelTests, SnapshotOptions } from './model.types.ts';
+import type { AnyModel } from './model-paths.ts';
+import type { ResumeOptions } from '../../../supervisor/index.ts';
+import { unhandledRejections } from './rejections.ts';
+import { restorablePaths, restoreAfterEachStep } from './restore-run.ts';
+import { searchMachine, withOpenGuards, type Findings } from './search/search-machine.ts';
+import type { Visit } from './search/steps.ts';
+import { deadTransitions, transitionsOf } from './uncovered.ts';
+
+/** One case for the start, and one for each transition that is taken, fails or can never be taken. */
+export function ownTests(
+  given: AnyStateMachine,
+  model: AnyModel,
+  {
+    durable,
+    errors,
+    file,
+    snapshot,
+  }: {
+    readonly durable: boolean;
+    readonly errors: ResumeOptions['errors'];
+    readonly file: string | undefined;
+    readonly snapshot: SnapshotOptions | undefined;
+  },
+): ModelTests {
+  if (durable) assertCanSupervise('`durable`');
+
+  const machine = withOpenGuards(given);
+  const [found, written] = [new ModelCoverage(machine), new ModelCoverage(machine)];
+  const findings = searchMachine(machine, model, found);
+  const { passed, isComplete } = findings;
+  // Forced steps check neither invariants nor restores, so they cannot make up for a search that got nowhere.
+  const needsRealSteps = !snapshot || durable || model.always !== undefined;
+  // With a behaviour file, a failure that a guess may have caused is a step in the file instead.
+  const failures =
+    snapshot && (passed.length > 0 || !needsRealSteps) ? findings.certain : findings.failures;
+  const [all, dead] = [transitionsOf(machine), deadTransitions(machine)];
+  const whyUncovered = found.whyUncovered();
+  const cases: ModelTest[] = [];
+  const skipped: string[] = [];
+  const add = (name: string, visits: readonly Visit[], failure?: Error): void => {
+    const restored = durable && !failure ? restorablePaths(machine, visits, model.id) : [];
+    if (durable && !failure && restored.length === 0) skipped.push(name);
+    const run = async (): Promise<void> => {
+      if (failure) throw failure;
+      for (const path of restored) await restoreAfterEachStep(machine, path, errors, model.id);
+      if (file === undefined) return;
+      for (const { taken } of visits) written.record(taken);
+      await written.write(file);
+    };
+    cases.push({ name, run });
+  };
+  const failureIn = (isOwn: (visit: Visit) => boolean): Error | undefined => {
+    const visit = failures.find(isOwn);
+    return visit && failureOf(visit, visit.fault?.error);
+  };
+
+  const isIdle =
+    needsRealSteps &&
+    all.length > 0 &&
+    failures.length === 0 &&
+    passed.every(({ taken }) => taken.length === 0);
+  const reasons = Object.entries(whyUncovered).map(([name, why]) => `\n  ${name}: ${why}`);
+  add(
+    'starts',
+    passed.filter(({ before }) => !before),
+    isIdle
+      ? new Error(`${machine.id} took no transition, so nothing was tested.\n${reasons.join('')}`)
+      : failureIn(({ before, taken }) => !before || taken.length === 0),
+  );
+  const counts = new Map<string, number>();
+  for (const transition of all) {
+    const { id } = transition;
+    const title = titleOf(transition, machine.id);
+    const count = counts.set(title, (counts.get(title) ?? 0) + 1).get(title);
+    const visits = passed.filter(({ taken }) => taken.includes(id));
+    const failure = dead.has(id)
+      ? new Error(dead.get(id))
+      : failureIn(({ before, taken }) => before !== undefined && taken[0] === id);
+    if (failure || visits.length > 0)
+      add(count === 1 ? title : `${title} (${count})`, visits, failure);
+  }
+  if (snapshot) {
+    cases.push(behaviourTest(machine, model, findings, snapshot));
+    for (const [name, why] of Object.entries(whyUncovered))
+      if (![...dead.values()].includes(why))
+        whyUncovered[name] =
+          `${why} A forced step in the behaviour file does not count, because it checks no invariant.`;
+  }
+
+  return {
+    cases,
+    uncovered: found.uncovered(),
+    whyUncovered,
+    unhandledRejections: unhandledRejections(machine, findings.visits),
+    skipped,
+    isComplete,
+  };
+}
+
+function behaviourTest(
+  machine: AnyStateMachine,
+  model: AnyModel,
+  findings: Findings,
+  { file, omit = [] }: SnapshotOptions,
+): ModelTest {
+  if (!file || !Array.isArray(omit))
+    throw chartError(
+      'MESH_ERR_CHART_MODEL',
+      `Cannot generate tests for ${machine.id}: \`snapshot\` must be { file, omit?: [names] }.`,
+      { hint: "Set snapshot: { file: 'NAME.behaviour' }." },
+    );
+  // With a DOM, Vite rewrites `new URL(…, import.meta.url)` into an address on its server.
+  if (/^(https?|data):/.test(String(file)))
+    throw chartError(
+      'MESH_ERR_CHART_MODEL',
+      `Cannot generate tests for ${machine.id}: \`snapshot.file\` is not a file URL. Pass a path instead.`,
+      { hint: 'Build the path from `import.meta.dirname`.' },
+    );
+
+  const path = String(file).startsWith('file:') ? fileURLToPath(String(file)) : String(file);
+  const run = async (): Promise<void> => {
+    const { warning } = checkFile({ machine, model, omit }, () => [findings], path, snapshotMode());
+    if (warning) process.emitWarning(warning);
+  };
+  return { name: `behaves as ${basename(path)} says`, run };
+}
+
+/** Depends only on the definition. An inline guard has no name, so its position is shown. */
+function titleOf({ id, source, label, targets }: ChartTransition, root: string): string {
+  const trigger = label.replace(
+    /\[(guard|inline)\]$/,
+    `[guard ${Number(id.split('|').pop()) + 1}]`,
+  );
+  const to = targets.map((target) => target || root).join(' + ');
+  return `${source || root}: ${trigger}${to && ` → ${to}`}`;
+}

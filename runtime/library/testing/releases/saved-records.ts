@@ -1,0 +1,243 @@
+/**
+ * Generates the records that a machine's actors can leave in a journal, for checking its next
+ * release. The state graph is explored without running effects. Child machines are explored
+ * separately, so their record counts add to the parent's instead of multiplying it.
+ */
+import type { AnyMachineSnapshot, AnyStateMachine } from 'xstate';
+import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { fromPlainJson, toPlainJson } from '../../../../supervisor/durable/plain-json.ts';
+import {
+  RECORD_FORMAT,
+  type DurableRecord,
+  type SavedDeadline,
+} from '../../../../supervisor/durable/record.ts';
+import {
+  configurationOf,
+  isFinished,
+  leavesOf,
+  logicOf,
+  nodeAt,
+  waitsIn,
+  type StateNode,
+} from '../../../../supervisor/durable/releases/chart.ts';
+import { tagOf } from '../../../../supervisor/durable/xstate-durable.ts';
+import {
+  withRefs,
+  type SavedChild,
+  type SavedMachine,
+} from '../../../../supervisor/durable/releases/fit.ts';
+import { releaseOf } from '../../../../supervisor/durable/releases/release.ts';
+import { isMachine } from '../../../../supervisor/xstate/shape.ts';
+import { chartOf, type Chart } from '../../charts/chart.ts';
+import { chartError } from '../../charts/errors.ts';
+import { exploreMachine, stateKey, type ModelOptions } from '../model-paths.ts';
+import { bareEvents } from '../test-machine.ts';
+import { finishingStates, leafNodesOf } from './finishing.ts';
+
+type ReleaseModel = Partial<ModelOptions<AnyStateMachine>>;
+
+/** The output of `mesh machine graph --format json` for a user's machine. */
+export interface SavedRelease extends Chart {
+  /** Records in the journal's format. */
+  readonly saved: readonly object[];
+  /** The leaf states from which the machine can reach a final state. */
+  readonly finishing: readonly string[];
+}
+
+export interface SavedReleaseOptions {
+  /** Input and sample events, as for `testMachine`. They give the records realistic contexts. */
+  readonly model?: ReleaseModel | undefined;
+  /** The child spec's `resume.version`, if it differs from the machine's `version`. */
+  readonly version?: string | undefined;
+}
+
+/** A snapshot with the inputs of its children. */
+interface Found {
+  readonly saved: SavedMachine;
+  readonly inputs: Readonly<Record<string, unknown>>;
+}
+
+/**
+ * Describes a release for a later `checkRelease`. A state that the model does not reach gets a record with
+ * the initial context. Throws MESH_ERR_CHART_MODEL if the given model cannot be explored.
+ */
+export function savedRelease(
+  machine: AnyStateMachine,
+  { model, version }: SavedReleaseOptions = {},
+): SavedRelease {
+  let reached: Found[] = [];
+  try {
+    reached = explore(machine, model ?? {});
+  } catch (cause) {
+    // Without a model, a machine that needs an input cannot be explored; its states are still listed.
+    if (model)
+      throw chartError(
+        'MESH_ERR_CHART_MODEL',
+        `Exploring ${machine.id} failed: ${errorMessage(cause)}`,
+        { cause },
+      );
+  }
+  const saved = snapshotsOf(machine, reached, model ?? {}, [machine]).map((snapshot) => {
+    const record = recordOf(machine, snapshot, version);
+    return JSON.parse(toPlainJson(machine.id, record, actorIdsOf(snapshot))) as object;
+  });
+  return { ...chartOf(machine), saved, finishing: finishingStates(machine) };
+}
+
+function explore(machine: AnyStateMachine, model: ReleaseModel): Found[] {
+  const samples = model.samples ?? bareEvents(chartOf(machine));
+  // A step that throws is not committed, so it leaves no record.
+  const { states, edges } = exploreMachine(machine, {
+    ...model,
+    input: model.input,
+    samples,
+    onThrow: () => {},
+  });
+  const all = [...states, ...edges.map(({ to }) => to)] as AnyMachineSnapshot[];
+  if (all[0]?.status === 'error') throw all[0].error;
+  const found = new Map<string, Found | undefined>();
+  for (const snapshot of all.filter(({ status }) => status === 'active')) {
+    const history = Object.values<StateNode[]>(snapshot.historyValue).flat();
+    const key = stateKey(snapshot, model) + history.map(({ id }) => id).join();
+    if (!found.has(key)) found.set(key, persisted(machine, snapshot));
+  }
+  return [...found.values()].filter((one) => one !== undefined);
+}
+
+/** Returns undefined for a snapshot that a journal would reject. */
+function persisted(machine: AnyStateMachine, snapshot: AnyMachineSnapshot): Found | undefined {
+  const children = Object.entries<{ readonly options?: { readonly input?: unknown } }>(
+    snapshot.children,
+  );
+  const inputs = Object.fromEntries(children.map(([id, child]) => [id, child?.options?.input]));
+  try {
+    const saved = machine.getPersistedSnapshot(snapshot) as unknown as SavedMachine;
+    const text = toPlainJson(machine.id, saved, actorIdsOf(saved));
+    return { saved: fromPlainJson(text) as SavedMachine, inputs };
+  } catch {
+    return undefined;
+  }
+}
+
+const actorIdsOf = ({ children = {} }: SavedMachine): Set<string> =>
+  new Set(Object.entries(children).flatMap(([id, { snapshot }]) => [id, ...actorIdsOf(snapshot)]));
+
+/** The reached snapshots, one for each state that was not reached, and one for each snapshot of a child machine. */
+function snapshotsOf(
+  machine: AnyStateMachine,
+  reached: readonly Found[],
+  model: ReleaseModel,
+  above: readonly unknown[],
+): SavedMachine[] {
+  const visited = new Set(reached.flatMap(({ saved }) => leavesOf(saved.value)));
+  const context = reached[0]?.saved.context ?? {};
+  const missed = leafNodesOf(machine)
+    .filter(({ path }) => (path.length === 0 ? reached.length === 0 : !visited.has(path.join('.'))))
+    .flatMap((leaf) => constructed(machine, leaf, withoutRefs(context)));
+  const expanded = new Set<string>();
+  return [...reached, ...missed].flatMap(({ saved, inputs }) => [
+    saved,
+    ...Object.entries(saved.children ?? {}).flatMap(([id, child]) => {
+      const logic = logicOf(machine, child.src);
+      const key = JSON.stringify([saved.value, child.src]);
+      if (!isMachine(logic) || above.includes(logic) || expanded.has(key)) return [];
+      expanded.add(key);
+      const inner = snapshotsOf(logic, exploreChild(logic, model, inputs[id]), model, [
+        ...above,
+        logic,
+      ]);
+      return inner.map((snapshot) => ({
+        ...saved,
+        children: { ...saved.children, [id]: { ...child, snapshot } },
+      }));
+    }),
+  ]);
+}
+
+function exploreChild(
+  machine: AnyStateMachine,
+  { samples = [], outputs = {}, errors = {} }: ReleaseModel,
+  input: unknown,
+): Found[] {
+  try {
+    return explore(machine, {
+      input,
+      outputs,
+      errors,
+      samples: [...samples, ...bareEvents(chartOf(machine))],
+    });
+  } catch {
+    // The child needs an input that is not known here. Its states are still listed.
+    return [];
+  }
+}
+
+/** Removes actor refs, which are only valid in the snapshot that the context came from. */
+const withoutRefs = (context: object): object => withRefs(context, () => ({})) as object;
+
+/** Builds a snapshot from the definition. Returns none for a transient state. */
+function constructed(
+  machine: AnyStateMachine,
+  leaf: StateNode,
+  context: object,
+  above: readonly unknown[] = [machine],
+): Found[] {
+  const configuration = configurationOf(machine, [leaf]);
+  const { value, nodes } = configuration;
+  const isPassed = nodes.some(({ always }) =>
+    always?.some(({ guard, target }) => !guard && target),
+  );
+  if (above.length === 1 && (isPassed || isFinished(configuration))) return [];
+  const children: Record<string, SavedChild> = {};
+  for (const { id, invocation } of nodes.flatMap(waitsIn)) {
+    const logic = invocation && logicOf(machine, invocation.src);
+    if (!invocation || !logic || above.includes(logic)) continue;
+    const inner = isMachine(logic)
+      ? constructed(logic, logic.root, {}, [...above, logic])[0]?.saved
+      : undefined;
+    children[id] = {
+      src: invocation.src,
+      snapshot: inner ?? ({ status: 'active' } as SavedMachine),
+    };
+  }
+  return [{ saved: { status: 'active', value, context, historyValue: {}, children }, inputs: {} }];
+}
+
+/** Builds a record in which every timer and invocation of the active states is still running. */
+function recordOf(
+  machine: AnyStateMachine,
+  snapshot: SavedMachine,
+  version: string | undefined,
+): DurableRecord {
+  const waits: string[] = [];
+  const deadlines: SavedDeadline[] = [];
+  const visit = (logic: unknown, saved: SavedMachine, address: readonly string[]): void => {
+    if (!isMachine(logic) || saved.status !== 'active') return;
+    const leaves = leavesOf(saved.value).flatMap((path) => nodeAt(logic, path) ?? []);
+    for (const { kind, id } of configurationOf(logic, leaves).nodes.flatMap(waitsIn)) {
+      waits.push([...address, id].join('/'));
+      if (kind === 'timer')
+        deadlines.push({
+          of: address,
+          to: address,
+          id,
+          event: { type: id },
+          dueAtMs: 0,
+          leftMs: 0,
+        });
+    }
+    for (const [id, child] of Object.entries(saved.children ?? {}))
+      visit(logicOf(logic, child.src), child.snapshot, [...address, id]);
+  };
+  visit(machine, snapshot, []);
+  const release = releaseOf(machine);
+  return {
+    format: RECORD_FORMAT,
+    ...tagOf(machine, version),
+    savedAtMs: 0,
+    snapshot,
+    release,
+    waits,
+    deadlines,
+  };
+}

@@ -1,0 +1,469 @@
+/**
+ * Searches a machine's states for failures, and guesses the data that its model lacks. Each round
+ * searches breadth first with ordinary values. It then repeats some steps with spies to learn what
+ * the machine does with its data, and varies the guesses on paths that miss a transition or throw.
+ * The rounds end when they learn nothing new. All limits count work, not time, so a search repeats
+ * exactly.
+ */
+import type { AnyMachineSnapshot, AnyStateMachine } from 'xstate';
+import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { transitionIdOf, type ChartTransition } from '../../charts/chart.ts';
+import { isPromiseLogic } from '../explore/stubs.ts';
+import { ModelCoverage } from '../model-coverage.ts';
+import {
+  createNovelty,
+  eventName,
+  fieldsOf,
+  keyOf,
+  stateKey,
+  stateName,
+  type AnyModel,
+} from '../model-paths.ts';
+import { withPinnedImports } from '../pinned.ts';
+import { deadTransitions, guardTextOf, transitionsOf } from '../uncovered.ts';
+import { Blame, isSetup } from './blame.ts';
+import { Guesser, type Spied } from './guesser.ts';
+import { SourceText, serialize } from './source-text.ts';
+import { Steps, pathTo, type Stimulus, type Visit } from './steps.ts';
+import { Stimuli, accepts, actorNameOf } from './stimuli.ts';
+import { Variants } from './variants.ts';
+
+/** In units of `Steps.cost`: one short search, the last search, all rounds, and judging failures. */
+const WORK = { short: 500, long: 8_000, rounds: 16_000, judging: 4_000 };
+/** The paths that are examined for one missed transition, or for one kind of failure. */
+const PATHS_MAX = 3;
+/** The variants of such a path that are repeated with spies. */
+const SPIED_MAX = 12;
+/** The steps of one transition that are examined for whether they set a guard's fields. */
+const SETTERS_MAX = 6;
+const FIXED_NOW_MS = Date.UTC(2026, 0, 1, 12);
+
+export interface Findings {
+  /** The steps that worked, shorter paths first. */
+  readonly passed: readonly Visit[];
+  /** A shortest path for each distinct failure. */
+  readonly failures: readonly Visit[];
+  /** The steps that failed, including those that are due to a guess. */
+  readonly faulty: readonly Visit[];
+  /** Like `failures`, without those that data of the right type might avoid. */
+  readonly certain: readonly Visit[];
+  /** All steps, including those that the machine ignored, shorter paths first. */
+  readonly visits: readonly Visit[];
+  readonly states: number;
+  readonly isComplete: boolean;
+}
+
+interface Round {
+  readonly visits: Visit[];
+  readonly covered: Set<string>;
+  states: number;
+  isComplete: boolean;
+}
+
+/** Adds the steps to `coverage`. Throws if the machine has more than `statesMax` states. */
+export function searchMachine(
+  machine: AnyStateMachine,
+  model: AnyModel,
+  coverage = new ModelCoverage(machine),
+): Findings {
+  return withPinnedImports(() => new Search(withOpenGuards(machine), model).run(coverage));
+}
+
+/** The steps that work after the first rounds of a search, for a user who is waiting. */
+export const firstGuesses = (machine: AnyStateMachine): Visit[] =>
+  withPinnedImports(() => new Search(withOpenGuards(machine), {}).firstRounds());
+
+/** A guard that only throws "not implemented" is left to `provide`, so it can be true or false. */
+export function withOpenGuards(machine: AnyStateMachine): AnyStateMachine {
+  const open = Object.entries(machine.implementations.guards)
+    .filter(([, guard]) =>
+      /^[^{]*\{\s*throw [^;]*not.?implemented[^;]*;?\s*\}$/i.test(String(guard)),
+    )
+    .map(([name]) => [name, () => Math.random() < 0.5]);
+  return open.length > 0 ? machine.provide({ guards: Object.fromEntries(open) }) : machine;
+}
+
+/** Adds the guesses with which no step fails to the samples of a model. */
+export function guessedModel(machine: AnyStateMachine, model: AnyModel): AnyModel {
+  const { passed, faulty, failures } = searchMachine(machine, { ...model, guess: true });
+  const wrong = new Set(
+    faulty.filter((one) => !failures.includes(one)).map(({ event }) => keyOf(event)),
+  );
+  const steps = firstOfEach([...passed, ...failures], 1, ({ event }) => keyOf(event));
+  const samples = [...(model.samples ?? [])];
+  const results: Record<string, Record<string, unknown[]>> = { output: {}, error: {} };
+  for (const { before, stimulus, event } of steps) {
+    const { guess, field } = stimulus;
+    if (!guess || !before?.state || wrong.has(keyOf(event))) continue;
+    if (field) ((results[field] ?? {})[actorNameOf(before.state, event)] ??= []).push(event[field]);
+    else samples.push(event);
+  }
+  const [outputs, errors] = [
+    { ...results['output'], ...model.outputs },
+    { ...results['error'], ...model.errors },
+  ];
+  return { samples, outputs, errors };
+}
+
+const isIgnored = ({ before, taken }: Visit): boolean => before !== undefined && taken.length === 0;
+
+/** Up to `max` items for each key, in their order. */
+export function firstOfEach<Item>(
+  items: readonly Item[],
+  max: number,
+  key: (item: Item) => string,
+): Item[] {
+  const counts = new Map<string, number>();
+  return items.filter((item) => {
+    const name = key(item);
+    return (counts.set(name, (counts.get(name) ?? 0) + 1).get(name) ?? 0) <= max;
+  });
+}
+
+const stimuliOf = (visit: Visit): Stimulus[] => pathTo(visit).map(({ stimulus }) => stimulus);
+
+const isIn = (state: AnyMachineSnapshot | undefined, source = ''): boolean =>
+  state?._nodes.some(({ path }) => path.join('.') === source) ?? false;
+
+/** Whether the step could have taken the transition, had its guards decided otherwise. */
+const isNear = ({ source, event }: ChartTransition, visit: Visit): boolean =>
+  visit.taken.some((other) => other.startsWith(`${source}|${event}|`)) ||
+  (event === ''
+    ? !isIgnored(visit) && isIn(visit.state, source)
+    : accepts(event, visit.event.type) && isIn(visit.before?.state, source));
+
+const faultKey = ({ taken, fault }: Visit): string =>
+  `${taken[0]} ${fault && errorMessage(fault.error).split('\n', 2).join()}`;
+
+class Search {
+  readonly #machine: AnyStateMachine;
+  readonly #model: AnyModel;
+  readonly #source: SourceText;
+  readonly #guesser: Guesser;
+  readonly #steps: Steps;
+  readonly #variants: Variants;
+  readonly #blame: Blame;
+  /** Paths with rare values, which the samples do not contain. */
+  readonly #rare: Stimulus[][] = [];
+  /** The words in the machine's guards. */
+  readonly #guarded: ReadonlySet<string>;
+  readonly #tried = new Set<string>();
+  readonly #excused = new Set<string>();
+
+  constructor(machine: AnyStateMachine, model: AnyModel) {
+    const { config, implementations, events } = machine;
+    // Data that was built from the real time only makes sense at that time.
+    const data = keyOf([model.input, model.samples, model.outputs, config.context]);
+    const isTimed = /\b\d{13}\b|\d{4}-\d\d-\d\d/.test(data) || 'clock' in Date;
+    const nowMs = isTimed ? Date.now() : FIXED_NOW_MS;
+    this.#machine = machine;
+    this.#model = model;
+    this.#source = new SourceText(
+      serialize([config, implementations, model.always]),
+      serialize(config.context),
+    );
+    this.#guarded = new Set(
+      transitionsOf(machine).flatMap((one) => guardTextOf(machine, one).match(/\w+/g) ?? []),
+    );
+    this.#guesser = new Guesser(this.#source, events, nowMs);
+    this.#steps = new Steps(machine, model, this.#guesser, nowMs);
+    this.#variants = new Variants(this.#steps, this.#guesser);
+    this.#blame = new Blame(
+      machine,
+      this.#variants,
+      (copy) => new Steps(copy, model, this.#guesser, nowMs),
+    );
+  }
+
+  firstRounds(): Visit[] {
+    const work = WORK.short / 10;
+    const until = 2 * WORK.short;
+    let round = this.#search(work);
+    const limit = () => (round.states > 0 ? until : WORK.rounds);
+    while (this.#steps.cost < limit() && this.#improve(round, limit())) round = this.#search(work);
+    return round.visits.filter(({ fault }) => !fault);
+  }
+
+  run(coverage: ModelCoverage): Findings {
+    let round = this.#search(WORK.short);
+    while (this.#steps.cost < WORK.rounds && this.#improve(round)) round = this.#search(WORK.short);
+    if (!round.isComplete) round = this.#search(WORK.long, this.#model.statesMax);
+    if (!round.isComplete && this.#improve(round, this.#steps.cost + WORK.judging))
+      round = this.#search(WORK.long, this.#model.statesMax);
+    const { covered, states, isComplete } = round;
+    const visits = round.visits.toSorted((a, b) => a.depth - b.depth);
+    for (const visit of visits) if (isIgnored(visit)) markIfStuck(visit, covered);
+    const passed = visits.filter((visit) => !visit.fault && !isIgnored(visit));
+    const faulty = visits.filter(({ fault }) => fault);
+    const until = this.#steps.cost + WORK.judging;
+    const real = this.#suspects(faulty).filter(
+      (visit) => !this.#isExcused(visit, this.#steps.cost < until),
+    );
+    // A machine that never starts is an error, whatever the cause.
+    const failures =
+      passed.length > 0 || real.length > 0 ? firstOfEach(real, 1, faultKey) : faulty.slice(0, 1);
+    const setups = passed.filter((visit) => visit.depth === 1 && isSetup(visit));
+    const certain = firstOfEach(
+      real.filter(
+        (visit) =>
+          this.#blame.isCertain(visit) &&
+          !setups.some((setup) => this.#blame.lacksSetup(visit, setup)),
+      ),
+      1,
+      faultKey,
+    );
+    for (const { taken, state } of passed) coverage.record(taken, state);
+    for (const { taken, fault, missingActor } of faulty.toReversed()) {
+      const lookup =
+        missingActor === undefined
+          ? ''
+          : ` It looks up the actor ${missingActor}, which exists only in a running system.`;
+      coverage.recordFailure(taken, errorMessage(fault?.error) + lookup);
+    }
+    return { passed, failures, faulty, certain, visits, states, isComplete };
+  }
+
+  /** The shortest paths of each failure, and the shortest ones that have no placeholder in their last step or follow a setup. */
+  #suspects(faulty: readonly Visit[]): Visit[] {
+    return firstOfEach(faulty, PATHS_MAX, (visit) => {
+      const { guess } = visit.stimulus;
+      const chosen = guess ? [...this.#guesser.build(guess).chosen.values()] : [];
+      return `${faultKey(visit)} ${chosen.some(({ doubt }) => doubt > 0)} ${pathTo(visit).some(isSetup)}`;
+    });
+  }
+
+  /** When there is no time to replay a path, it shares the verdict of an equal failure. */
+  #isExcused(visit: Visit, canReplay: boolean): boolean {
+    if (visit.missingActor !== undefined && visit.fault?.kind === 'exception') return true;
+    if (!canReplay && this.#excused.has(faultKey(visit))) return true;
+    const isExcused = !this.#blame.isOnBranch(visit) && this.#variants.isDueToGuess(visit);
+    if (isExcused) this.#excused.add(faultKey(visit));
+    return isExcused;
+  }
+
+  /**
+   * As `work` is spent, it continues from fewer states: those with a new value in some field, then
+   * in a field that a guard reads, and then only those that a new transition leads to.
+   */
+  #search(work: number, statesMax?: number): Round {
+    const [machine, model, steps] = [this.#machine, this.#model, this.#steps];
+    this.#guesser.refresh();
+    const stimuli = new Stimuli(
+      machine,
+      model,
+      this.#source,
+      model.guess === false ? undefined : this.#guesser,
+    );
+    const round: Round = { visits: [], covered: new Set(), states: 0, isComplete: true };
+    const [keys, nodes] = [new Set<string>(), new Set<unknown>()];
+    const hasNewValue = createNovelty(work === WORK.short ? 3 : undefined);
+    const hasNewGuardedValue = createNovelty(work === WORK.short ? 3 : undefined);
+    const guardedPart = (state: AnyMachineSnapshot): AnyMachineSnapshot => {
+      const fields = Object.entries(state.context ?? {}).filter(([key]) => this.#guarded.has(key));
+      return { ...state, context: Object.fromEntries(fields) };
+    };
+    const queue: { readonly visit: Visit; readonly isNew: boolean }[] = [];
+    const start = steps.cost;
+    const add = (visit: Visit): void => {
+      const { state, taken, fault, before } = visit;
+      round.visits.push(visit);
+      if (!state || fault || isIgnored(visit)) return;
+      if (!before) this.#guesser.context ??= state.context;
+      const known = round.covered.size + nodes.size;
+      for (const id of taken) round.covered.add(id);
+      for (const node of state._nodes) nodes.add(node);
+      const key = stateKey(state, model) + [...visit.ended].sort().join();
+      steps.cost += key.length / 2_000;
+      if (keys.has(key)) return;
+      if ((round.states = keys.add(key).size) > (statesMax ?? Infinity))
+        throw new Error(
+          `${machine.id} has over ${statesMax} states. Use a coarser serialize function.`,
+        );
+      queue.push({ visit, isNew: round.covered.size + nodes.size > known });
+    };
+    const drain = (): void => {
+      for (const { visit, isNew } of queue) {
+        const state = visit.state as AnyMachineSnapshot;
+        const spent = statesMax === undefined ? (steps.cost - start) / work : 0;
+        const isWorthIt = [
+          spent < 1.5 && hasNewGuardedValue(guardedPart(state)),
+          spent < 0.5 && hasNewValue(state),
+          spent < 0.25,
+        ].includes(true);
+        if (!isWorthIt) round.isComplete = false;
+        if (!isWorthIt && !isNew) continue;
+        const isOpen = (type: string) =>
+          state._nodes.some(({ transitions }) =>
+            transitions.get(type)?.some((one) => !round.covered.has(transitionIdOf(one))),
+          );
+        for (const stimulus of stimuli.in(state, visit.ended)) {
+          const { type } = stimulus.event;
+          if (spent < 1.5 || isOpen(type)) add(steps.take(visit, stimulus));
+        }
+      }
+      queue.length = 0;
+    };
+    for (const stimulus of stimuli.starts) add(steps.take(undefined, stimulus));
+    drain();
+    for (const path of this.#rare) add(steps.follow(undefined, path));
+    drain();
+    return round;
+  }
+
+  /** Returns whether another search can get further. */
+  #improve({ visits, covered }: Round, until = WORK.rounds): boolean {
+    if (this.#model.guess === false) return false;
+    const before = this.#guesser.summary();
+    const kindOf = (visit: Visit): string =>
+      `${isIgnored(visit) && stateName(visit.before?.state as AnyMachineSnapshot)} ${visit.event.type} ${visit.taken.join()} ${faultKey(visit)}`;
+    const some = [
+      ...firstOfEach(visits, 4, kindOf),
+      ...firstOfEach(visits.toReversed(), 1, kindOf),
+    ];
+    if (this.#spyOn(some) || this.#spyOn(firstOfEach(visits, 1, kindOf), 'literals')) return true;
+    if (this.#guesser.context && this.#isFirstTry('the initial context')) return true;
+    for (const visit of firstOfEach(
+      visits.filter(({ fault }) => fault),
+      1,
+      faultKey,
+    ))
+      if (this.#steps.cost < until && this.#isFirstTry(faultKey(visit)))
+        this.#isExcused(visit, true);
+    if (this.#guesser.summary() !== before) return true;
+    const [dead, rare] = [deadTransitions(this.#machine), this.#rare.length];
+    const missed = transitionsOf(this.#machine).filter(({ id }) => !dead.has(id));
+    // Adding steps is much cheaper than varying values, so every transition gets that first.
+    const prepared = missed.map((one) =>
+      covered.has(one.id) || this.#steps.cost > until ? [] : this.#prepare(one, visits, covered),
+    );
+    for (const [at, one] of missed.entries())
+      if (!covered.has(one.id))
+        this.#aimAt(one, [...(prepared[at] ?? []), ...visits], covered, until);
+    return this.#rare.length > rare || this.#guesser.summary() !== before;
+  }
+
+  /** Repeats the paths with spies, and returns whether that revealed something. */
+  #spyOn(visits: readonly Visit[], mode: Spied = 'placeholders'): boolean {
+    const before = this.#guesser.summary();
+    const spied = new Map<Visit, Visit>();
+    for (const visit of visits.flatMap(pathTo)) {
+      if (spied.has(visit)) continue;
+      const step = this.#steps.take(visit.before && spied.get(visit.before), visit.stimulus, mode);
+      // A spy can take another branch. The path then continues from its ordinary state.
+      spied.set(visit, step.state && step.taken.join() === visit.taken.join() ? step : visit);
+    }
+    return this.#guesser.summary() !== before;
+  }
+
+  #isFirstTry(key: string): boolean {
+    return this.#tried.size < this.#tried.add(key).size;
+  }
+
+  /** Keeps the path if it takes a new transition. */
+  #keepIfNew(visit: Visit, covered: Set<string>): void {
+    if (visit.fault || visit.taken.every((one) => covered.has(one))) return;
+    for (const one of visit.taken) covered.add(one);
+    this.#rare.push(stimuliOf(visit));
+  }
+
+  /**
+   * Adds the steps that set a guard's context fields to the shortest path to that guard, as a user
+   * fills in a form. Returns the path that sets the most fields.
+   */
+  #prepare(missed: ChartTransition, visits: readonly Visit[], covered: Set<string>): Visit[] {
+    let best = visits.find((visit) => !visit.fault && isNear(missed, visit));
+    if (!best) return [];
+    const words = new Set(guardTextOf(this.#machine, missed).match(/\w+/g));
+    const valuesIn = (visit?: Visit): unknown[] =>
+      Object.entries(visit?.state?.context ?? {})
+        .filter(([key]) => words.has(key))
+        .flatMap(([key, value]) => fieldsOf(value, key, 3).map(([, one]) => one));
+    const textIn = (visit?: Visit): string => valuesIn(visit).map(String).join();
+    const positionOf = (one?: Visit) =>
+      keyOf([one?.state?.value, Object.keys(one?.state?.children ?? {})]);
+    const scoreOf = (visit: Visit): number =>
+      valuesIn(missed.event === '' ? visit : visit.before).filter(Boolean).length;
+    const setters = firstOfEach(
+      visits.filter((one) => one.before && !one.fault),
+      SETTERS_MAX,
+      ({ taken }) => taken.join(),
+    ).filter((one) => textIn(one) !== textIn(one.before));
+    for (const setter of firstOfEach(setters, 1, (one) => one.taken.join() + textIn(one))) {
+      const path: Visit[] = pathTo(best);
+      const at = path.findLastIndex(
+        (one) =>
+          (one !== best || missed.event === '') && isIn(one.state, setter.taken[0]?.split('|')[0]),
+      );
+      // The results of actors and timers cannot be sent at will.
+      if (at < 0 || setter.event.type.startsWith('xstate.')) continue;
+      const other = this.#steps.follow(path[at], [
+        setter.stimulus,
+        ...stimuliOf(best).slice(at + 1),
+      ]);
+      // A step that leaves the path could be followed by a result that nothing waits for.
+      const rest = pathTo(other).slice(at + 1, -1);
+      if (rest.some((one, index) => positionOf(one) !== positionOf(path[at + index]))) continue;
+      this.#keepIfNew(other, covered);
+      if (covered.has(missed.id)) break;
+      if (!other.fault && isNear(missed, other) && scoreOf(other) > scoreOf(best)) best = other;
+    }
+    return [best];
+  }
+
+  /** Varies the paths that came closest to a transition, and keeps each that takes a new one. */
+  #aimAt(missed: ChartTransition, visits: readonly Visit[], covered: Set<string>, until: number) {
+    const { id } = missed;
+    const near = visits.filter((visit) => isNear(missed, visit));
+    if (near.length === 0 || !this.#isFirstTry(`${id} ${until}`)) return;
+    const guard = guardTextOf(this.#machine, missed);
+    const words = new Set(guard.match(/\w+/g));
+    const typesOf = (visit: Visit) =>
+      [...new Set(pathTo(visit).map((one) => one.event.type))].sort().join();
+    const scored = firstOfEach(near, 1, typesOf)
+      .slice(0, 100)
+      .map((visit) => {
+        const shapes = new Set(this.#variants.guessesIn(visit).map(({ shape }) => shape));
+        return {
+          visit,
+          score: [...shapes].filter(({ names }) => !names.isDisjointFrom(words)).length,
+        };
+      });
+    const isPlausible = (visit: Visit) =>
+      this.#variants.guessesIn(visit).every(({ choice }) => choice.doubt < 2);
+    let failing: Visit | undefined;
+    for (const { visit } of scored.sort((a, b) => b.score - a.score).slice(0, PATHS_MAX)) {
+      let spiesLeft = SPIED_MAX;
+      for (const other of this.#variants.toward(visit, guard)) {
+        if (other.fault && other.taken[0] === id && isPlausible(other)) failing ??= other;
+        this.#keepIfNew(other, covered);
+        if (covered.has(id) || this.#steps.cost > until) return;
+        // Another value may get further into a guard, which then reads more fields.
+        if (spiesLeft-- > 0 && this.#spyOn([other]))
+          return void this.#tried.delete(`${id} ${until}`);
+      }
+    }
+    if (failing) this.#rare.push(stimuliOf(failing));
+  }
+}
+
+/**
+ * A state is stuck if it waits only for one promise, and ignores a result of it. That proves
+ * nothing while some guard for the result has never been true.
+ */
+function markIfStuck(visit: Visit, covered: ReadonlySet<string>): void {
+  const { event } = visit;
+  const state = visit.before?.state as AnyMachineSnapshot;
+  const [child, ...others] = Object.values<{ logic?: never } | undefined>(state.children);
+  if (!event.type.startsWith('xstate.done.actor.') || others.length > 0) return;
+  if (!child?.logic || !isPromiseLogic(child.logic)) return;
+  const all = state._nodes.flatMap(({ transitions }) => [...transitions.values()].flat());
+  if (all.some(({ eventType }) => !/^xstate\.(done|error)\./.test(eventType))) return;
+  const results = all.filter(({ eventType }) => eventType === event.type);
+  if (visit.stimulus.guess && !results.every((one) => covered.has(transitionIdOf(one)))) return;
+  const name = stateName(state) || state.machine.id;
+  const message = `The machine is stuck in ${name}: no transition takes this result of ${eventName(state, event)}, and the state handles no other event.`;
+  visit.fault = { kind: 'stuck', error: new Error(message) };
+  visit.taken.push(
+    ...(results[0] ? [transitionIdOf(results[0])] : (visit.before?.taken.slice(-1) ?? [])),
+  );
+}

@@ -1,0 +1,161 @@
+/** Tests a machine on its own by exploring its state graph. */
+import type { AnyEventObject, AnyStateMachine } from 'xstate';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { chartError } from '../charts/errors.ts';
+import { statesOf, type Chart } from '../charts/chart.ts';
+import type { Coverage } from '../charts/coverage.ts';
+import { failureOf } from './failure-text.ts';
+import { ModelCoverage, handlerOf, startFailure } from './model-coverage.ts';
+import {
+  exploreMachine,
+  eventName,
+  pathMermaid,
+  stateName,
+  type AnyModel,
+  type ModelOptions,
+} from './model-paths.ts';
+import type { ByActor } from './model.types.ts';
+import { unhandledRejections } from './rejections.ts';
+import { searchMachine, type Findings } from './search/search-machine.ts';
+import { pathTo, type Visit } from './search/steps.ts';
+
+/** The model that `modelTests` takes. Its samples need not have the machine's exact types. */
+type TestModel<TMachine extends AnyStateMachine> = Omit<AnyModel, 'always' | 'outputs'> &
+  Pick<ModelOptions<TMachine>, 'always'> & {
+    readonly events?: readonly AnyEventObject[];
+    readonly outputs?: ByActor<TMachine, NonNullable<AnyModel['outputs']>[string]>;
+  };
+
+/** A step that threw or broke an invariant. */
+export interface MachineFailure {
+  readonly state: string;
+  readonly event: string;
+  readonly message: string;
+  /** The path to the failure as a Mermaid state diagram. */
+  readonly mermaid: string;
+}
+
+/** The result of `testMachine`. */
+export interface MachineTest {
+  readonly machine: string;
+  readonly states: number;
+  /**
+   * The number of transitions in the state graph, which has a separate state for each distinct
+   * context.
+   */
+  readonly steps: number;
+  readonly coverage: Coverage;
+  /** The transitions that were never taken, as `state: event`. */
+  readonly uncovered: readonly string[];
+  /** For each entry of `uncovered`, why the transition was not taken and what to change. */
+  readonly whyUncovered: { readonly [transition: string]: string };
+  /**
+   * The promises whose rejection no transition handles, as `state: error(actor)`. Such a rejection
+   * crashes the machine, which fails no test, because a supervisor may be meant to handle it.
+   */
+  readonly unhandledRejections: readonly string[];
+  readonly failures: readonly MachineFailure[];
+  /**
+   * False if the graph is too large or infinite, so that exploration stopped when it found nothing
+   * new.
+   */
+  readonly isComplete: boolean;
+}
+
+/**
+ * Takes every reachable transition, including those for invoked actors that finish, fail or time
+ * out. Without samples, events have only a type. With `guess: true`, missing data is guessed as by
+ * `modelTests`. That is also done for a machine that has no model and cannot start without one.
+ * The results of several models are summed. Throws MESH_ERR_CHART_MODEL if the machine cannot start
+ * or has more than `statesMax` states.
+ */
+export function testMachine<TMachine extends AnyStateMachine>(
+  machine: TMachine,
+  given?: TestModel<NoInfer<TMachine>> | readonly TestModel<NoInfer<TMachine>>[],
+): MachineTest {
+  return testModels(machine, given as never, 'failures');
+}
+
+/** With `certain`, it leaves out the failures that a behaviour file records. Each search is added to `searches`. */
+export function testModels(
+  machine: AnyStateMachine,
+  given: TestModel<AnyStateMachine> | readonly TestModel<AnyStateMachine>[] | undefined,
+  reported: 'failures' | 'certain',
+  searches = new Map<AnyModel, Findings>(),
+): MachineTest {
+  try {
+    const models: TestModel<AnyStateMachine>[] = [
+      given ?? { guess: startFailure(machine) !== undefined },
+    ].flat();
+    if (models.length === 0) throw new Error('the list of models is empty.');
+    const found = new ModelCoverage(machine);
+    const graphs = models.map(({ events, ...rest }) => {
+      const model = { ...rest, ...(events && { samples: events }) };
+      if (!model.guess && reported === 'failures') return explore(machine, model, found);
+
+      const findings = searchMachine(machine, model, found);
+      searches.set(model, findings);
+      return summarize({ ...findings, failures: findings[reported] });
+    });
+    const whyUncovered = found.whyUncovered();
+    return {
+      machine: machine.id,
+      states: graphs.reduce((sum, { states }) => sum + states, 0),
+      steps: graphs.reduce((sum, { steps }) => sum + steps, 0),
+      coverage: found.coverage(),
+      uncovered: Object.keys(whyUncovered),
+      whyUncovered,
+      unhandledRejections: [
+        ...new Set(graphs.flatMap(({ arrivals }) => unhandledRejections(machine, arrivals))),
+      ],
+      failures: graphs.flatMap(({ failures }) => failures),
+      isComplete: graphs.every(({ isComplete }) => isComplete),
+    };
+  } catch (cause) {
+    const why = errorMessage(cause);
+    throw chartError('MESH_ERR_CHART_MODEL', `Exploring ${machine.id} failed: ${why}`, { cause });
+  }
+}
+
+function explore(machine: AnyStateMachine, model: AnyModel, found: ModelCoverage) {
+  const failures: MachineFailure[] = [];
+  const { states, edges, isComplete } = exploreMachine(machine, {
+    ...model,
+    input: model.input,
+    samples: model.samples ?? bareEvents(found.chart),
+    onThrow: ({ from, event, error, mermaid }) => {
+      const message = errorMessage(error);
+      found.recordFailure(handlerOf(from, event), message);
+      failures.push({ state: stateName(from), event: eventName(from, event), message, mermaid });
+    },
+  });
+  if (states[0]?.status === 'error') throw states[0].error;
+  found.addStart(model.input, model.id);
+  for (const { from, event } of edges) found.add(from, event, model.id);
+  const arrivals = [{ state: states[0] }, ...edges.map(({ to, event }) => ({ state: to, event }))];
+  return { arrivals, states: states.length, steps: edges.length, failures, isComplete };
+}
+
+function summarize({ states, passed, failures, visits, isComplete }: Findings) {
+  const describe = (visit: Visit): MachineFailure => {
+    const failure = failureOf(visit, visit.fault?.error);
+    const steps = pathTo(visit).flatMap(({ before, event, state }) =>
+      before?.state ? { from: before.state, event, to: state ?? before.state } : [],
+    );
+    const [first, last] = [steps[0], steps.at(-1)];
+    if (!first || !last) throw failure;
+    const [state, event] = [stateName(last.from), eventName(last.from, last.event)];
+    return { state, event, message: failure.message, mermaid: pathMermaid(first.from, steps) };
+  };
+  const steps = passed.filter(({ before }) => before).length;
+  return { arrivals: visits, states, steps, failures: failures.map(describe), isComplete };
+}
+
+/** One event without data for each event type in the chart. */
+export function bareEvents(chart: Chart): { readonly type: string }[] {
+  const all = [...statesOf(chart.root)].flatMap(({ transitions }) => transitions);
+  const types = all.filter(({ kind }) => kind === 'event').map(({ event }) => event);
+  return [...new Set(types)]
+    .filter((type) => !/^xstate\.|\*$/.test(type))
+    .map((type) => ({ type }));
+}

@@ -1,0 +1,142 @@
+/** @module-tag slow */
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { MachineFile } from '../../../../runtime/library/inspector/stepper/machine-file.ts';
+import { scratch } from '../../../support/scratch.ts';
+import { until } from '../../../support/until.ts';
+
+const ROOT = join(import.meta.dirname, '../../../..');
+const XSTATE = "import { createActor, createMachine } from 'xstate';\n";
+
+/** Opens the first file in a thread, because Vitest would load it with Vite. */
+function open(files: Record<string, string>) {
+  const dir = scratch();
+  for (const [path, text] of Object.entries({ ...files, 'package.json': '{"type":"module"}' })) {
+    mkdirSync(dirname(dir.file(path)), { recursive: true });
+    writeFileSync(dir.file(path), text);
+  }
+  mkdirSync(dir.file('node_modules'), { recursive: true });
+  symlinkSync(join(ROOT, 'node_modules/xstate'), dir.file('node_modules/xstate'));
+  symlinkSync(dir.file('shared'), dir.file('node_modules/shared'));
+
+  const file = new MachineFile(dir.file(Object.keys(files)[0]));
+  onTestFinished(() => file.close().finally(() => dir[Symbol.dispose]()));
+  return { dir, file, start: () => file.replay({ steps: [{ transition: '' }] }) };
+}
+
+describe('machinesOfModule', () => {
+  it('loads a file as a bundler does, and follows an edit of an import', async () => {
+    const { dir, file, start } = open({
+      'src/kettle.tsx': `${XSTATE}import { StateValue } from 'xstate';
+        import { Size, isFull } from './size';
+        import { litres } from '@/litres.js';
+        import { brand } from '~lib';
+        import { volts } from 'shared';
+        import sound from './whistle.mp3';
+        import './kettle.css';
+        import label from './label.txt?raw';
+        const icon = <b title={typeof import.meta} />;
+        document.body.append(icon);
+        const saved = JSON.parse(localStorage.getItem('kettle') ?? '7');
+        export default createMachine({
+          context: { size: Size.Large, litres, brand, volts, sound, saved, label },
+          on: { boil: { guard: () => isFull(litres) } },
+        });`,
+      'src/size/index.ts': 'export enum Size { Large = 3 }; export const isFull = () => true;',
+      'src/litres.ts': 'export const litres = 2;',
+      'src/whistle.mp3': '',
+      'src/label.txt': 'Hot',
+      'lib/index.js': "export const brand = 'Acme';",
+      'tsconfig.json': '{ "references": [{ "path": "./tsconfig.app.json" }] }',
+      'tsconfig.app.json': '{ "compilerOptions": { "paths": { "@/*": ["./src/*"] } } }',
+      'vite.config.js': "export default { resolve: { alias: { '~lib': resolve(root, 'lib') } } };",
+      'shared/package.json': '{ "exports": "./dist/index.js" }',
+      'shared/jsconfig.json': '{ "compilerOptions": { "paths": { "@/*": ["./src/*"] } } }',
+      'shared/src/index.ts': "export * from '@/volts';",
+      'shared/src/volts.ts': 'export const volts = 230;',
+    });
+    const { context, chart } = await start();
+    expect(context).toEqual({
+      size: 3,
+      litres: 2,
+      brand: 'Acme',
+      volts: 230,
+      sound: './whistle.mp3',
+      saved: 7,
+      label: 'Hot',
+    });
+    expect(chart.root.transitions[0].guardSource).toBe('isFull(litres)');
+
+    writeFileSync(dir.file('shared/src/volts.ts'), 'export const volts = 12;');
+    expect(file.version()).toBe(1);
+    expect((await start()).context).toMatchObject({ volts: 12 });
+  });
+
+  it("gives Vite's public variables to code that reads them after loading", async () => {
+    const env = ['import', 'meta', 'env'].join('.');
+    const { start } = open({
+      'app.js': `${XSTATE}createMachine({ context: () => ({ all: [${env}.DEV, ${env}.VITE_TOWN, ${env}.PIN ?? null] }) });`,
+      '.env': 'VITE_TOWN=Oslo\nPIN=1234',
+    });
+    expect((await start()).context).toEqual({ all: [true, 'Oslo', null] });
+  });
+
+  it.each(['./other.js', './other'])(
+    'offers the machines that a file creates, but not those of %s',
+    async (other) => {
+      const { start } = open({
+        'app.js': `${XSTATE}import { make } from '${other}';
+const hidden =
+  make('made');
+createActor(createMachine({ id: 'unnamed' }));
+export const main = createMachine({}).provide({});`,
+        'other.js': `${XSTATE}export const make = (id) => createMachine({ id }); make('foreign');`,
+      });
+      expect((await start()).machines).toEqual(['main', 'unnamed', 'hidden']);
+    },
+  );
+
+  it('enters a cycle of imports where the app does', async () => {
+    const { start } = open({
+      'door.js': `${XSTATE}import './app'; export const door = createMachine({});`,
+      'app.js': "import { door } from './door'; door.provide({});",
+    });
+    expect((await start()).machines).toEqual(['door']);
+  });
+
+  it.each([
+    ['loads packages before an edit', ''],
+    ["reloads a package that needs the user's code to run first", 'globalThis.polyfill.use();'],
+  ])('%s', async (_, use) => {
+    const app = (id) =>
+      `${XSTATE}import './polyfill.js'; import 'large'; createMachine({ id: '${id}' });`;
+    const { dir, file, start } = open({
+      'app.js': app('old'),
+      'polyfill.js': 'globalThis.polyfill = { use() {} };',
+      'node_modules/large/package.json': '{ "type": "module", "main": "index.js" }',
+      'node_modules/large/index.js': `import { appendFileSync } from 'node:fs';
+        appendFileSync(new URL('loads', import.meta.url), '+'); ${use}`,
+    });
+    const loads = () => readFileSync(dir.file('node_modules/large/loads'), 'utf8');
+    await start();
+    await until(() => file.version() === 0 && loads() === '++');
+
+    writeFileSync(dir.file('app.js'), app('edited'));
+    expect(file.version()).toBe(1);
+    expect((await start()).machines).toEqual(['edited']);
+    expect(loads()).toBe(use ? '+++' : '++');
+  });
+
+  it('names the import that failed', async () => {
+    const { start } = open({ 'app.js': "import './api';", 'api.js': "import '@/absent';" });
+    await expect(start()).rejects.toThrow(/'@\/absent' in \S*api\.js/);
+  });
+
+  it('shows how to call a factory', async () => {
+    const { start } = open({
+      'app.js': `${XSTATE}export const makeDoor = () => createMachine({});`,
+    });
+    await expect(start()).rejects.toMatchObject({ hint: expect.stringContaining('= makeDoor(') });
+  });
+});

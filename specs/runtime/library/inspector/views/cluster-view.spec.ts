@@ -1,0 +1,63 @@
+import { expect, it } from 'vitest';
+import { startTestTree } from '../../../../../runtime/library/testing/index.ts';
+import { Recorder } from '../../../../../runtime/library/inspector/recorder/recorder.ts';
+import {
+  clusterView,
+  savedDetails,
+} from '../../../../../runtime/library/inspector/views/cluster-view.ts';
+import { add, faultyShopOf, journalInMemory, shopOf } from '../../../../support/keyed/shop.ts';
+
+it("the cluster view shows a sleeping keyed actor's last commit without waking it", async () => {
+  await using tree = await startTestTree(shopOf({ keyed: { sleepAfterMs: 1_000 } }));
+  const recorder = new Recorder(tree);
+  const awake = () =>
+    recorder
+      .all()
+      .actors.slice(2)
+      .map(({ id }) => id);
+  const saved = (key) => savedDetails(tree, `shop/order/${key}`, recorder);
+  tree.send('shop/order/42', add('tea'));
+  await tree.advance(500);
+  expect(awake()).toEqual(['42']);
+  await tree.advance(10_000);
+  expect(await saved(42)).toMatchObject({
+    machine: 'order',
+    active: ['open'],
+    context: { items: ['tea'] },
+  });
+  expect(await saved(4)).toBeUndefined();
+  expect(awake()).toEqual([]);
+});
+
+it('the cluster view finds actors by a field, and by a key that looks like one', async () => {
+  const keyed = { fields: { item: ({ context }) => context.items } };
+  const others = shopOf({ id: 'plain' }).children;
+  await using tree = await startTestTree(shopOf({ keyed, others }));
+  tree.send('shop/order/42', add('tea'));
+  tree.send('shop/order/a=b', add('milk'));
+  await tree.settle();
+  expect((await clusterView(tree, 'item=tea')).matches).toMatchObject([{ path: 'shop/order/42' }]);
+  expect(await clusterView(tree, 'a=b')).toMatchObject({ matches: [], found: [{}] });
+});
+
+it('the cluster view shows why an actor is suspended, even if its record cannot be read', async () => {
+  using journal = journalInMemory();
+  const path = 'shop/order/42';
+  for (const spec of [shopOf(), faultyShopOf()]) {
+    await using tree = await startTestTree(spec, { journal });
+    tree.send(path, add('tea'));
+    await tree.settle();
+  }
+  await using tree = await startTestTree(faultyShopOf(), { journal });
+  await tree.settle();
+  const reason = expect.stringContaining('a bug in migrate');
+  expect((await clusterView(tree, '')).held).toMatchObject({
+    count: 1,
+    newest: [{ path, reason }],
+  });
+  expect((await savedDetails(tree, path, new Recorder(tree))).saved).toMatchObject({
+    suspended: { reason },
+    heldReason: reason,
+    waiting: 1,
+  });
+});

@@ -1,0 +1,146 @@
+import { fileURLToPath } from 'node:url';
+import { gzipSync } from 'node:zlib';
+import { build } from 'rolldown';
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import { waitFor } from 'xstate';
+import { connect } from '../../../../runtime/library/live/client.ts';
+import { startRooms } from '../../../support/keyed/rooms.ts';
+import { until } from '../../../support/until.ts';
+
+const add = (n) => ({ type: 'add', n });
+const connectionOf = (ref) => ref.getSnapshot().connection;
+const fakeTimers = () =>
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
+const hang = (_, { signal }) =>
+  new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
+
+afterEach(() => void vi.useRealTimers());
+
+describe('connect', () => {
+  it('is under 8 KB when bundled and gzipped', async () => {
+    const input = fileURLToPath(
+      new URL('../../../../runtime/library/live/client.ts', import.meta.url),
+    );
+    const options = { input, platform: 'browser', write: false, output: { minify: true } };
+    const [{ code, imports }] = (await build(options)).output;
+    expect(imports).toEqual([]);
+    expect(gzipSync(code).length).toBeLessThan(8000);
+  });
+
+  it('follows an actor like a local ref, until the actor has finished', async () => {
+    await using rooms = await startRooms();
+    const boss = rooms.follow('/1?user=boss');
+    expect(boss.getSnapshot()).toMatchObject({ connection: 'connecting', context: undefined });
+    const { matches, hasTag } = await waitFor(boss, (now) => now.matches('open'));
+    expect([matches('open.wide'), matches('over'), hasTag('busy')]).toEqual([true, false, true]);
+    expect(await boss.send(add(1))).toEqual({ isHandled: true });
+    expect(boss.numbers()).toEqual([1]);
+
+    const complete = vi.fn();
+    boss.subscribe({ complete });
+    await boss.send({ type: 'end' });
+    const last = {
+      connection: 'closed',
+      status: 'done',
+      value: 'over',
+      context: { list: [add(1)] },
+    };
+    expect(boss.getSnapshot()).toMatchObject(last);
+    expect(complete).toHaveBeenCalledOnce();
+    await expect(boss.send(add(2))).rejects.toMatchObject({ status: 410 });
+    const late = rooms.follow('/1?user=boss');
+    await until(() => late.seen.length > 0);
+    expect(late.seen).toMatchObject([last]);
+  });
+
+  it('applies events once and in order even if requests and responses are lost', async () => {
+    await using rooms = await startRooms();
+    const faults = [503, 'answer', 0, 429, 0, 408, 0, 'request', 0, 'answer'];
+    const ref = connect('/1?user=ann', {
+      async fetch(...all) {
+        const fault = faults.shift();
+        if (fault > 0) return new Response('<html>', { status: fault });
+        const response = fault === 'request' ? undefined : await rooms.request(...all);
+        if (fault) throw new TypeError('lost');
+        return response;
+      },
+    });
+    await Promise.all([1, 2, 3, 4, 5].map((n) => ref.send(add(n))));
+    const { list } = (await rooms.tree.read('room/1')).context;
+    expect(list.map(({ n }) => n)).toEqual([1, 2, 3, 4, 5]);
+  });
+
+  it('does not retry a refusal, and continues with the next event', async () => {
+    await using rooms = await startRooms();
+    const fetch = vi.fn(rooms.request);
+    const ref = connect('/1?user=ann', { fetch });
+    const [invalid, valid] = [ref.send(add('one')), ref.send(add(1))];
+    await expect(invalid).rejects.toMatchObject({ status: 422, issues: [{ path: ['n'] }] });
+    expect(await valid).toEqual({ isHandled: true, isBehind: true });
+    expect(fetch).toHaveBeenCalledTimes(2);
+  });
+
+  it('reports an unknown outcome if the actor is paused, and the event stays queued', async () => {
+    await using rooms = await startRooms();
+    await rooms.post(1, add(1));
+    await rooms.tree.cluster.pause('room/1');
+    const fetch = (...all) => Promise.race([rooms.request(...all), hang(...all)]);
+    await expect(
+      connect('/1?user=ann', { fetch, timeoutMs: 300 }).send(add(2)),
+    ).rejects.toMatchObject({ code: 'MESH_ERR_LIVE_OUTCOME_UNKNOWN' });
+    await rooms.tree.cluster.resume('room/1');
+    await until(async () => (await rooms.tree.read('room/1')).context.list.length === 2);
+  });
+
+  it('retries an unanswered request, gives up after a minute, and limits its queue', async () => {
+    fakeTimers();
+    const fetch = vi.fn(hang);
+    const ref = connect('/1', { fetch });
+    const codes = [];
+    for (let n = 0; n <= 1000; n++) ref.send(add(n)).catch(({ code }) => codes.push(code));
+    await vi.advanceTimersByTimeAsync(59_000);
+    expect(codes.splice(0)).toEqual(['MESH_ERR_LIVE_NOT_SENT']);
+    await vi.advanceTimersByTimeAsync(1100);
+    expect(codes).toEqual([
+      'MESH_ERR_LIVE_OUTCOME_UNKNOWN',
+      ...Array(999).fill('MESH_ERR_LIVE_NOT_SENT'),
+    ]);
+    const [first, second] = fetch.mock.calls.map(([, { headers }]) => headers);
+    expect(second).toEqual(first);
+  });
+
+  it('reads frames that arrive in pieces, and reconnects after 40 seconds of silence', async () => {
+    fakeTimers();
+    const bytes = Buffer.from(':\n\ndata: {"rev":3,"state":{"context":"é"}}\n\n');
+    const start = (stream) => bytes.forEach((byte) => stream.enqueue(Uint8Array.of(byte)));
+    const fetch = vi.fn(hang).mockResolvedValueOnce(new Response(new ReadableStream({ start })));
+    const ref = connect('/1', { fetch });
+    const { unsubscribe } = ref.subscribe(() => {});
+    await vi.advanceTimersByTimeAsync(39_000);
+    expect(ref.getSnapshot()).toMatchObject({ connection: 'live', context: 'é', rev: 3 });
+    await vi.advanceTimersByTimeAsync(2000);
+    expect(ref.getSnapshot()).toMatchObject({ connection: 'offline', context: 'é', rev: 3 });
+    expect(fetch).toHaveBeenCalledTimes(2);
+    unsubscribe();
+    await vi.advanceTimersByTimeAsync(1);
+    expect(vi.getTimerCount()).toBe(0);
+  });
+
+  it('keeps one stream while it has subscribers, retries an outage, and reports a refusal', async () => {
+    let isAllowed = true;
+    await using rooms = await startRooms({ user: () => isAllowed && 'ann' });
+    const fetch = vi.fn(rooms.request).mockResolvedValueOnce(new Response('', { status: 502 }));
+    const ref = connect('/1', { fetch });
+    expect(fetch).not.toHaveBeenCalled();
+    ref.subscribe(() => {}).unsubscribe();
+    const { unsubscribe } = ref.subscribe(() => {});
+    await until(() => connectionOf(ref) === 'live');
+    expect(fetch).toHaveBeenCalledTimes(2);
+    unsubscribe();
+    await until(() => fetch.mock.lastCall[1].signal.aborted);
+
+    isAllowed = false;
+    await waitFor(ref, ({ connection }) => connection === 'refused');
+    expect(fetch).toHaveBeenCalledTimes(3);
+  });
+});
