@@ -106,9 +106,12 @@ it('names only npm scripts that exist, in documents, hints and comments', () => 
   expect(absent).toEqual([]);
 });
 
-/** A command that fetches one of our packages from a registry, where anybody could register the name. */
+/**
+ * A command that fetches one of our packages from a registry, where anybody could register the name.
+ * `npx mycelium-actors` is allowed, because it runs the command of the installed package.
+ */
 const INSTALL_BY_NAME =
-  /\b(?:(?:npm|pnpm|yarn|bun)(?: global)? (?:install|i|add|update|exec|dlx)|npx|bunx)(?: [\w@=.-]+)* mycelium-(?:mesh|actors)(?![\w-])/;
+  /\b(?!npx (?:--no )?mycelium-actors(?!@))(?:(?:npm|pnpm|yarn|bun)(?: global)? (?:install|i|add|update|exec|dlx)|npx|bunx)(?: [\w@=.-]+)* mycelium-(?:mesh|actors)(?![\w-])/;
 
 it('never installs our packages by name, in documents, recipes or help texts', () => {
   const found = files
@@ -123,6 +126,9 @@ it.each([
   ['npm install --global mycelium-mesh', true],
   ['pnpm add xstate mycelium-actors@latest', true],
   ['npx mycelium-mesh up', true],
+  ['npx --yes mycelium-actors journal ls', true],
+  ['npx mycelium-actors@latest journal ls', true],
+  ['npx mycelium-actors journal ls', false],
   ['npm install -g ./mycelium-mesh-0.2.0.tgz', false],
 ])('recognizes an install by name in "%s": %s', (line, isByName) => {
   expect(INSTALL_BY_NAME.test(line)).toBe(isByName);

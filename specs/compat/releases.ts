@@ -61,6 +61,7 @@ export function dependOn(checkout: string, folder: string): void {
   put(folder, { 'package.json': '{"type":"module"}' });
   fs.mkdirSync(join(folder, 'node_modules'));
   fs.symlinkSync(checkout, join(folder, 'node_modules/mycelium-mesh'));
+  fs.symlinkSync(join(checkout, '.ci/actors'), join(folder, 'node_modules/mycelium-actors'));
   for (const name of ['xstate', '@xstate', 'croner', 'ws', 'pg', 'smol-toml'])
     fs.symlinkSync(join(checkout, 'node_modules', name), join(folder, 'node_modules', name));
 }

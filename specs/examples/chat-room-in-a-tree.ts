@@ -1,4 +1,4 @@
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { waitFor } from 'xstate';
 import { chatRoomMachine } from './machines/chat-room.machine.ts';
 

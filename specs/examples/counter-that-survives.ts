@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { assign, createMachine } from 'xstate';
 
 /** The context must be plain data, so that it can be stored. */

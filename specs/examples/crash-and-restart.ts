@@ -1,4 +1,4 @@
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { fromTransition } from 'xstate';
 
 const logic = fromTransition((sum: number, { by }: { type: 'add'; by: number }) => {

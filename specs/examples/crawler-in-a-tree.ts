@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { toPromise } from 'xstate';
 import { crawlerMachine } from './machines/crawler.machine.ts';
 

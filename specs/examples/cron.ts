@@ -1,5 +1,5 @@
 import { Cron } from 'croner';
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { assign, fromCallback, fromPromise, setup, waitFor } from 'xstate';
 
 /** Writes a report on a schedule, one at a time. */

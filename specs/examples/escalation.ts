@@ -1,4 +1,4 @@
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { setup } from 'xstate';
 
 /** A payment gateway that crashes on every call. */

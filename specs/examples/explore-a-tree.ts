@@ -1,4 +1,4 @@
-import { exploreTree } from 'mycelium-mesh/testing';
+import { exploreTree } from 'mycelium-actors/testing';
 import { fromPromise, setup } from 'xstate';
 
 const orderMachine = setup({

@@ -1,4 +1,4 @@
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { assign, emit, setup, waitFor } from 'xstate';
 
 /** A cart that fails when it is shaken. */

@@ -1,4 +1,4 @@
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { createMachine } from 'xstate';
 
 /** Changes colour until it gets a `fail` event. Its supervisor then restarts it. */

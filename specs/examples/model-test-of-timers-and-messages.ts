@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { createProbe, modelTests, startTestTree } from 'mycelium-mesh/testing';
+import { createProbe, modelTests, startTestTree } from 'mycelium-actors/testing';
 import { createMachine, sendTo } from 'xstate';
 
 /** An order that releases its stock if it is not paid in time. */

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { modelTests } from 'mycelium-mesh/testing';
+import { modelTests } from 'mycelium-actors/testing';
 import { setup } from 'xstate';
 
 /** The model, which specifies how a turnstile must behave. */

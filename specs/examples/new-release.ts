@@ -1,5 +1,5 @@
 import { mkdtempDisposableSync } from 'node:fs';
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { createMachine, waitFor } from 'xstate';
 
 const firstRelease = createMachine({

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { fromPromise, setup, toPromise } from 'xstate';
 
 const [, program = '', run] = process.argv;

@@ -1,4 +1,4 @@
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { toPromise, waitFor } from 'xstate';
 import { orderMachine } from './machines/order.machine.ts';
 

@@ -1,4 +1,4 @@
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { fromPromise, setup } from 'xstate';
 
 /** Simulates a server that is down at first, then busy, then finished. */

@@ -1,4 +1,4 @@
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { setup } from 'xstate';
 
 type JobEvent = { type: 'print'; page: string };

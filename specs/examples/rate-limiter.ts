@@ -1,4 +1,4 @@
-import { reply, startTree, type Asked } from 'mycelium-mesh';
+import { reply, startTree, type Asked } from 'mycelium-actors';
 import { assign, setup } from 'xstate';
 
 /** Allows two calls a minute. */

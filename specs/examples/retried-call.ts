@@ -1,4 +1,4 @@
-import { callOf, keyed, startTree } from 'mycelium-mesh';
+import { callOf, keyed, startTree } from 'mycelium-actors';
 import { fromPromise, setup, waitFor } from 'xstate';
 
 const charged = new Set<string>();

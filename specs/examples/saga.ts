@@ -1,4 +1,4 @@
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { fromPromise, setup, toPromise } from 'xstate';
 
 /** Books a flight and a hotel. If the hotel fails, the flight is cancelled. */

@@ -1,4 +1,4 @@
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { createMachine } from 'xstate';
 
 /** A door that breaks when it is slammed. */

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { createProbe, startTestTree } from 'mycelium-mesh/testing';
+import { createProbe, startTestTree } from 'mycelium-actors/testing';
 import { sendTo, setup } from 'xstate';
 
 const charge = { type: 'charge', cents: 500 };

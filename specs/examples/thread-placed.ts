@@ -1,4 +1,4 @@
-import { startTree, threadLogic } from 'mycelium-mesh';
+import { startTree, threadLogic } from 'mycelium-actors';
 import type { primeFinderMachine } from './machines/prime-finder.machine.ts';
 
 // Import only the machine's type here. The worker thread loads the module.

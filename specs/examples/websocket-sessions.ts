@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { assign, setup } from 'xstate';
 import { WebSocket, WebSocketServer } from 'ws';
 

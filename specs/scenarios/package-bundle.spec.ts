@@ -42,7 +42,9 @@ describe('the bundled release', () => {
     cpSync(join(ROOT, 'node_modules/xstate'), folder.file('project/node_modules/xstate'), {
       recursive: true,
     });
-    symlinkSync(lib, folder.file('project/node_modules/mycelium-mesh'));
+    // The library's examples run on the bundle too, which has all the exports of `mycelium-actors`.
+    for (const name of ['mycelium-mesh', 'mycelium-actors'])
+      symlinkSync(lib, folder.file(`project/node_modules/${name}`));
   });
   afterAll(() => folder[Symbol.dispose]());
 

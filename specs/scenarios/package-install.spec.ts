@@ -82,8 +82,8 @@ async function useLibrary({ path, file }: Scratch): Promise<void> {
 const QUIET = ['--no-audit', '--no-fund'];
 
 describe('the package', registry, () => {
-  let tarball;
-  beforeAll(async () => void ({ tarball } = await builtPackage()));
+  let tarball, actors;
+  beforeAll(async () => void ({ tarball, actors } = await builtPackage()));
 
   describe('in an npm project with the newest xstate and TypeScript', () => {
     let folder;
@@ -108,6 +108,7 @@ describe('the package', registry, () => {
       const blocks = blocksOf(readFileSync(join(ROOT, 'README.md'), 'utf8'));
       const examples = blocks.filter(({ language }) => language === 'ts');
       expect(examples.length).toBeGreaterThan(0);
+      cpSync(actors, folder.file('node_modules/mycelium-actors'), { recursive: true });
       // Examples import their neighbours, and the project has no test runner.
       cpSync(join(ROOT, 'specs/examples'), folder.file('specs/examples'), { recursive: true });
       for (const { path, text } of examples) writeFileSync(folder.file(path), text);

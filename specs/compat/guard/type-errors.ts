@@ -45,7 +45,13 @@ export async function errorsInExamples(releases: string[]): Promise<string[]> {
     .filter(([, { types }]) => types !== undefined)
     .map(([entry, { types }]) => [name + entry.slice(1), [join(dist, types)]]);
   return await typeErrors(folder.path, releases, {
-    paths: Object.fromEntries(paths),
+    paths: {
+      ...Object.fromEntries(paths),
+      ...Object.fromEntries(
+        paths.map(([entry, to]) => [entry.replace(name, 'mycelium-actors'), to]),
+      ),
+      'mycelium-actors': [join(dist, 'runtime/actors.d.ts')],
+    },
     typeRoots: [join(ROOT, 'node_modules/@types')],
   });
 }

@@ -1,4 +1,4 @@
-import { createPromiseProbe, modelTests, startTestTree } from 'mycelium-mesh/testing';
+import { createPromiseProbe, modelTests, startTestTree } from 'mycelium-actors/testing';
 import { expect, it } from 'vitest';
 import { checkoutMachine } from './checkout.machine.ts';
 

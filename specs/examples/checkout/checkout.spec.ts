@@ -1,4 +1,4 @@
-import { modelTests } from 'mycelium-mesh/testing';
+import { modelTests } from 'mycelium-actors/testing';
 import { expect, it } from 'vitest';
 import { checkoutMachine } from './checkout.machine.ts';
 

@@ -1,4 +1,4 @@
-import { startTestTree } from 'mycelium-mesh/testing';
+import { startTestTree } from 'mycelium-actors/testing';
 import { expect, it } from 'vitest';
 import { addToCart, shop } from './shop.ts';
 

@@ -1,4 +1,4 @@
-import { treeSpec, type TreeOf } from 'mycelium-mesh';
+import { treeSpec, type TreeOf } from 'mycelium-actors';
 import { checkoutMachine } from './checkout.machine.ts';
 
 export const shop = treeSpec({

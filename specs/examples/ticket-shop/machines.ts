@@ -1,4 +1,4 @@
-import { reply, type Asked } from 'mycelium-mesh';
+import { reply, type Asked } from 'mycelium-actors';
 import { assign, fromPromise, sendTo, setup } from 'xstate';
 
 export const SEATS = 300;

@@ -1,6 +1,6 @@
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { startTree } from 'mycelium-mesh';
+import { startTree } from 'mycelium-actors';
 import { orderMachine, stockMachine } from './machines.ts';
 
 const SHOWS = ['hamlet', 'tosca'];

@@ -58,7 +58,7 @@ export async function buildProgram(folder: string, name: string): Promise<string
     configFile: false,
     logLevel: 'error',
     // Machines need no more of the package than this.
-    resolve: { alias: { 'mycelium-mesh': pathOf('../../../supervisor/reply.ts') } },
+    resolve: { alias: { 'mycelium-actors': pathOf('../../../supervisor/reply.ts') } },
     ssr: { noExternal: true },
     build: { ssr: pathOf(name), outDir: folder, target: 'node24', rolldownOptions: { output } },
   });

@@ -14,6 +14,6 @@ export function install(folder: string, name: string): void {
 /** The ticket shop without a package.json. `actors`: the built package of that name. */
 export function copyTicketShop(folder: string, actors: string): void {
   cpSync(join(ROOT, 'specs/examples/ticket-shop'), folder, { recursive: true });
-  cpSync(actors, join(folder, 'node_modules/mycelium-mesh'), { recursive: true });
+  cpSync(actors, join(folder, 'node_modules/mycelium-actors'), { recursive: true });
   for (const name of ['xstate', 'pg']) install(folder, name);
 }

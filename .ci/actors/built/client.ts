@@ -1,0 +1,1 @@
+export * from '../../../dist/runtime/library/live/client.js';

@@ -1,0 +1,1 @@
+export * from '../../../dist/runtime/library/testing/index.js';
