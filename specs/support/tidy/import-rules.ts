@@ -21,12 +21,12 @@ const ROOMS: readonly (readonly string[])[] = [
   ['cli'],
   ['deploy'],
   ['mesh'],
-  ['inspector', 'live'],
+  ['dashboard', 'built-in-machines'],
   ['coordinator', 'gossip'],
   ['workload'],
   ['edge'],
+  ['library'],
   ['system'],
-  ['charts'],
 ];
 
 const ROOM_ROWS: readonly ImportRow[] = ROOMS.flatMap((side, level) =>
@@ -44,7 +44,26 @@ const ROOM_ROWS: readonly ImportRow[] = ROOMS.flatMap((side, level) =>
 );
 
 /** Modules that worker threads load. */
-const WORKER = /^runtime\/(charts|system\/pool|workload\/spore)\/[\w-]+\.worker\.ts$/;
+const WORKER = /^runtime\/(system\/pool|workload\/spore)\/[\w-]+\.worker\.ts$/;
+
+/** What code in a browser may import. It shares the text and layout of statecharts with the exported pictures. */
+const INSPECTOR_UI = {
+  paths: [
+    'runtime/library/inspector/ui/',
+    'runtime/library/charts/chart.ts',
+    'runtime/library/charts/geometry.ts',
+    'runtime/library/charts/layout/',
+    'runtime/library/charts/mermaid.ts',
+  ],
+  types: [
+    'machines/kernel/',
+    'supervisor/keyed/keyed.types.ts',
+    'runtime/library/charts/',
+    'runtime/library/testing/',
+    'runtime/system/flows/flow.types.ts',
+  ],
+  packages: ['preact', '@preact/signals'],
+};
 
 const IMPORT_TABLE: readonly ImportRow[] = [
   {
@@ -68,40 +87,29 @@ const IMPORT_TABLE: readonly ImportRow[] = [
   {
     from: WORKER,
     paths: ['runtime/system/', 'runtime/workload/spore/', 'machines/'],
-    types: ['actors/', 'runtime/library/charts/'],
+    types: ['actors/'],
     packages: ['node:', ANYTHING],
   },
   {
-    from: /^runtime\/inspector\/ui\//,
-    // What a chart says, and how large its texts are, is told once, for every picture of it.
-    paths: [
-      'runtime/library/inspector/ui/',
-      'runtime/library/charts/chart.ts',
-      'runtime/library/charts/geometry.ts',
-      'runtime/library/charts/layout/',
-      'runtime/library/charts/mermaid.ts',
-    ],
-    types: [
-      'machines/',
-      'supervisor/keyed/keyed.types.ts',
-      'runtime/library/charts/',
-      'runtime/coordinator/',
-      'runtime/gossip/',
-      'runtime/system/flows/flow.types.ts',
-      'runtime/workload/',
-    ],
-    packages: ['preact', '@preact/signals'],
+    from: /^runtime\/library\/inspector\/ui\//,
+    ...INSPECTOR_UI,
   },
   {
-    // Durable and keyed actors of a test need a store, and the release check reads one.
-    from: /^runtime\/charts\/(testing\/(test-tree|restore-run)|releases\/check-release)\.ts$/,
-    paths: [
+    from: /^runtime\/dashboard\/ui\//,
+    paths: [...INSPECTOR_UI.paths, 'runtime/dashboard/ui/'],
+    types: [
+      ...INSPECTOR_UI.types,
       'machines/',
-      'supervisor/',
-      'runtime/library/charts/',
-      'runtime/library/storage/keyed/',
-      'runtime/library/storage/journal/',
+      'runtime/coordinator/',
+      'runtime/gossip/',
+      'runtime/workload/',
     ],
+    packages: INSPECTOR_UI.packages,
+  },
+  {
+    // The library ships without the platform, as `mycelium-actors`.
+    from: /^runtime\/(library\/|actors\.ts)/,
+    paths: ['runtime/library/', 'runtime/system/', 'supervisor/', 'machines/kernel/'],
     types: [],
     packages: ['node:', ANYTHING],
   },
@@ -212,6 +220,15 @@ const importTable: Rule = {
       files: { 'runtime/gossip/a.ts': "import { b } from '../coordinator/b.ts';\n" },
       at: 'runtime/gossip/a.ts:1',
     },
+    ...[
+      ['runtime/library/a.ts', '../dashboard/b.ts'],
+      ['runtime/library/b.ts', '../../machines/workload/b.ts'],
+      ['runtime/library/inspector/ui/a.ts', '../../../gossip/b.ts'],
+      ['runtime/actors.ts', './mesh/b.ts'],
+    ].map(([path = '', from]) => ({
+      files: { [path]: `import type { B } from '${from}';\n` },
+      at: `${path}:1`,
+    })),
   ],
   clean: {
     'machines/gossip/a.ts': "import { z } from 'zod';\nimport { c } from '../kernel/c.ts';\n",
@@ -302,7 +319,7 @@ const READERS =
 /** The same kind of function, in modules that have other exports too. */
 const READING = new Set(['visiblePrograms', 'reachable']);
 const NOT_READING = new Set(['processName', 'findServerProgram']);
-const IN_MESH_PROCESS = /^runtime\/(mesh|inspector|coordinator|gossip|workload|edge)\//;
+const IN_MESH_PROCESS = /^runtime\/(mesh|dashboard|coordinator|gossip|workload|edge)\//;
 
 const inspectedOnly: Rule = {
   name: 'a mesh reads packages and images only through inspect()',
