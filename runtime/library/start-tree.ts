@@ -17,6 +17,7 @@ import { START_FIELDS, isObserver, warnIfDurable, type StartTreeOptions } from '
 import { systemClock } from '../system/clock.system.ts';
 import { databaseOf, openJournal } from './storage/journal/journal.sqlite.ts';
 import { announceFile, refuseIfUnkept, warnIfTemporary } from './storage/keyed/announce.ts';
+import { storageType } from './storage/location.ts';
 import { postgresJournal } from './storage/postgres/postgres-journal.ts';
 import { stayAliveUntil, stopAtSignals } from './process-lifetime.ts';
 import { processLogger, withFallback } from '../system/process-logger.ts';
@@ -74,7 +75,7 @@ export async function startTree<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
   {
     inspect = false,
-    logger: given = processLogger,
+    logger: chosenLogger = processLogger,
     stopOnSignals = false,
     tracing = false,
     ...options
@@ -84,10 +85,12 @@ export async function startTree<const Spec extends TreeSpec>(
   const root = checkedTree(spec);
   const deferred = interceptStart(root);
   if (deferred) return deferred;
-  const logger = given ? withFallback(given, spec.id) : () => {};
-  const own = isObserver(inspect) ? { inspect } : {};
+
+  const logger = chosenLogger ? withFallback(chosenLogger, spec.id) : () => {};
+  const observed = isObserver(inspect) ? { inspect } : {};
   const inspectorOptions = inspect === true ? {} : !isObserver(inspect) && inspect;
   new UnknownFields(logger).inOptions({ ...options, inspect: inspectorOptions }, START_FIELDS);
+
   // In a bundle, this module has a different file name or no URL at all.
   if (inspectorOptions && !/\/start-tree\.[jt]s/.test(import.meta.url))
     throw inspectError(
@@ -97,15 +100,17 @@ export async function startTree<const Spec extends TreeSpec>(
     );
   // Load the inspector before the tree starts, so that no transition is missed during the import.
   if (inspectorOptions) await import('./inspector/inspector.ts');
+
   const traced = tracing ? { tracer: await openTelemetryTracer() } : {};
   const starting = startWithJournal(root, {
     warnsOfDeadLetters: true,
     ...traced,
     ...options,
-    ...own,
+    ...observed,
     logger,
   });
   const tree = await (stopOnSignals ? stopAtSignals(starting) : starting);
+
   if (inspectorOptions) await inspectTree(tree, inspectorOptions, logger);
   // `TreeOf` only narrows the types. At run time the tree accepts any path.
   return tree as TreeOf<Spec>;
@@ -144,9 +149,7 @@ async function startWithJournal(
   }
   if (typeof journal === 'object' && !('commit' in journal))
     return startSystemTree(spec, options, journal);
-  // Match any URL, so that a misspelt scheme is not treated as a file path and logged with its
-  // password.
-  if (typeof journal === 'string' && journal.includes('://'))
+  if (typeof journal === 'string' && storageType(journal) === 'postgres')
     return startSystemTree(spec, options, postgresJournal({ url: journal }));
 
   const { clock = systemClock, logger } = options;

@@ -8,6 +8,7 @@ import { once } from '../../../../supervisor/keyed/loop.ts';
 import { journalError } from '../../../../supervisor/index.ts';
 import { isHead } from '../../../../supervisor/durable/parts.ts';
 import { isTable, joinParts, partRows } from '../journal/stored-parts.ts';
+import { storageType } from '../location.ts';
 import { wholeRecord } from './checksum.ts';
 import { connectTo } from '../postgres/connections.postgres.ts';
 import { recordReader } from '../postgres/parts.postgres.ts';
@@ -31,7 +32,7 @@ export function storedRecords(
   journal: string | PostgresJournal,
 ): AsyncIterable<StoredRecord> | Iterable<StoredRecord> {
   if (typeof journal !== 'string') return inPostgres(journal);
-  return journal.includes('://')
+  return storageType(journal) === 'postgres'
     ? inPostgres(postgresJournal({ url: journal }))
     : inSqlite(journal);
 }
