@@ -4,14 +4,14 @@
 import type { CommandSpec, OptionSpec } from './command.ts';
 import { ACCESS_COMMANDS } from './commands/access/table.ts';
 import { APP_COMMANDS } from './commands/app/table.ts';
-import { CLUSTER_COMMANDS } from './commands/cluster/table.ts';
+import { CLUSTER_COMMANDS } from '../library/commands/cluster/table.ts';
 import { COORDINATOR_COMMANDS } from './commands/coordinator/table.ts';
 import { DB_COMMANDS } from './commands/db/table.ts';
 import { GIT_COMMANDS } from './commands/git/table.ts';
 import { GOSSIP_COMMANDS, GOSSIP_GROUPS } from './commands/gossip/table.ts';
 import { HELP_COMMANDS } from './commands/help/table.ts';
 import { INSPECT_COMMANDS } from './commands/inspect/table.ts';
-import { MACHINE_COMMANDS } from './commands/machine/table.ts';
+import { MACHINE_COMMANDS } from '../library/commands/machine/table.ts';
 import { NODE_COMMANDS } from './commands/node/table.ts';
 import { NOTIFY_COMMANDS } from './commands/notify/table.ts';
 import { PACKAGE_COMMANDS } from './commands/package/table.ts';

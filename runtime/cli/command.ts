@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import type { Settings } from './config.ts';
 import type { ExitCode } from './exit-code.ts';
-import type { Output } from './output/output.ts';
+import type { Output } from '../library/commands/output/output.ts';
 
 export interface OptionSpec {
   /** In commander syntax: `-f, --follow`, `--min <count>`. */

@@ -26,7 +26,11 @@ import {
   synonymsOf,
   withoutSynonym,
 } from './aliases.ts';
-import { Output, type OutputOptions, type ProgressMode } from './output/output.ts';
+import {
+  Output,
+  type OutputOptions,
+  type ProgressMode,
+} from '../library/commands/output/output.ts';
 import { overview } from './overview.ts';
 import { targetOf } from './remote/host.ts';
 import { assertSafePath } from './safe-folder.ts';

@@ -1,6 +1,6 @@
 import { cliError } from './errors.ts';
 import type { ExitCode } from './exit-code.ts';
-import { onSignals, serviceExitCode } from './signals.ts';
+import { onSignals, serviceExitCode } from '../library/commands/signals.ts';
 
 /** A service that runs in this process until it is stopped. */
 export interface Service {

@@ -24,7 +24,7 @@ import {
   isServerStopping,
   notifyManager,
 } from './service/systemd.ts';
-import { onSignals, serviceExitCode, type Signals } from './signals.ts';
+import { onSignals, serviceExitCode, type Signals } from '../library/commands/signals.ts';
 import { startSuccessor, type Predecessor, type Successor } from './service/successor.ts';
 
 export interface ServeOptions {

@@ -1,6 +1,6 @@
 /** `npm run bench -- NAME [--json] [--rounds N] [--full]` runs `specs/benches/NAME.bench.ts`. */
 import { Command, InvalidArgumentError } from 'commander';
-import { table } from '../../runtime/cli/output/table.ts';
+import { table } from '../../runtime/library/commands/output/table.ts';
 import { benchNames, loadBench } from './bench-files.ts';
 import { ROUNDS_MIN, runBench, type BenchResult, type RowResult } from './harness.ts';
 

@@ -16,8 +16,8 @@ import { createRepo } from '../../workload/spore/repo.fs.ts';
 import { createTrustStore } from '../../workload/spore/trust.fs.ts';
 import { cliError } from '../errors.ts';
 import { eventPrinter } from '../output/deploy-events.ts';
-import { shortDigest } from '../output/format.ts';
-import type { Output } from '../output/output.ts';
+import { shortDigest } from '../../library/commands/output/format.ts';
+import type { Output } from '../../library/commands/output/output.ts';
 import { withPool } from '../worker-pool.ts';
 
 export interface Demo {

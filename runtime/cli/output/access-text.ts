@@ -1,5 +1,5 @@
 /** Formats the access log lines that `runtime/edge/telemetry.ts` writes. */
-import { byteCount } from './format.ts';
+import { byteCount } from '../../library/commands/output/format.ts';
 
 export interface AccessEntry {
   readonly level: string;

@@ -6,7 +6,7 @@ import { serverProblems } from '../../mesh/servers/server-problems.ts';
 import { homePaths } from '../../system/home.ts';
 import type { LogFilesOnDisk } from '../../workload/logs/log-files.fs.ts';
 import type { Invocation } from '../command.ts';
-import type { Output } from './output.ts';
+import type { Output } from '../../library/commands/output/output.ts';
 
 type Files = Pick<LogFilesOnDisk, 'follow'>;
 

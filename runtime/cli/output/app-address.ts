@@ -12,7 +12,7 @@ import { homePaths } from '../../system/home.ts';
 import { appAddress } from '../../workload/app-address.ts';
 import type { AppStatus, MeshAddresses } from '../../workload/mesh-status.ts';
 import { noteOpenPorts } from './open-ports.ts';
-import type { Output } from './output.ts';
+import type { Output } from '../../library/commands/output/output.ts';
 
 /** Limits the delay caused by an unresponsive DNS server. */
 const LOOKUP_MS = 2_000;

@@ -4,7 +4,7 @@ import type { DeployEvent, OnProgress } from '../../deploy/deploy-context.ts';
 import { deploymentName } from '../../deploy/deployment.ts';
 import type { DeploymentProgress } from '../../mesh/control/mesh-control.ts';
 import { failureDetails } from './failure-details.ts';
-import type { Output } from './output.ts';
+import type { Output } from '../../library/commands/output/output.ts';
 import { createByteProgress, createProgress, type Progress } from './progress.ts';
 
 /** Disposing of the printer removes a progress line that is still shown. */

@@ -2,7 +2,7 @@
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { AppDisk } from '../../library/inspector/ui/views.types.ts';
 import type { ControlClient } from '../../mesh/control/client.ts';
-import { byteCount, counted } from './format.ts';
+import { byteCount, counted } from '../../library/commands/output/format.ts';
 
 /** Keyed by app. */
 export type Disks = ReadonlyMap<string, AppDisk>;

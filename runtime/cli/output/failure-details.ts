@@ -2,8 +2,8 @@ import { logLineText, plainText } from '../../../machines/kernel/terminal-text.t
 import { RELEASE_REFUSED } from '../../../machines/workload/errors.ts';
 import type { Reason } from '../../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../../mesh/control/mesh-control.ts';
-import { counted, shortDigest } from './format.ts';
-import { paint } from './output.ts';
+import { counted, shortDigest } from '../../library/commands/output/format.ts';
+import { paint } from '../../library/commands/output/output.ts';
 
 /**
  * Describes a failed deployment: the last log lines, the last health check, and the version that is

@@ -11,11 +11,11 @@ import { TIMEOUT_MS_MAX } from '../../deploy/script-call.ts';
 import type { DeploymentProgress, MeshControl } from '../../mesh/control/mesh-control.ts';
 import type { Invocation } from '../command.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
-import { count } from '../option-values.ts';
-import { onSignals, type Signals } from '../signals.ts';
+import { count } from '../../library/commands/option-values.ts';
+import { onSignals, type Signals } from '../../library/commands/signals.ts';
 import { noteAddress } from './app-address.ts';
 import { eventPrinter } from './deploy-events.ts';
-import { duration, shortDigest } from './format.ts';
+import { duration, shortDigest } from '../../library/commands/output/format.ts';
 
 /** The value of `--timeout`. */
 export const timeoutMsOf = (invocation: Pick<Invocation, 'options'>): number =>

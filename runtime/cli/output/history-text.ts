@@ -1,8 +1,8 @@
 /** Formats an app's deployment history as a table. */
 import { formatDeployer, formatChanges, formatCommit } from '../../../machines/workload/changes.ts';
 import { type Deployment } from '../../../machines/workload/plan.ts';
-import { age } from './format.ts';
-import { table } from './table.ts';
+import { age } from '../../library/commands/output/format.ts';
+import { table } from '../../library/commands/output/table.ts';
 
 const WIDTH_MAX = 100;
 const VERSION_MAX = 14;

@@ -1,5 +1,5 @@
 import type { InstanceView } from '../../workload/mesh-status.ts';
-import { duration } from './format.ts';
+import { duration } from '../../library/commands/output/format.ts';
 
 /** Formats an instance's certificate for a table cell: `workload/hello, 23h 50m`. */
 export function formatIdentity({ identity }: InstanceView, nowMs: number): string {

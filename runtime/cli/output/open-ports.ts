@@ -1,5 +1,5 @@
 import type { InstanceView } from '../../workload/instance-view.types.ts';
-import type { Output } from './output.ts';
+import type { Output } from '../../library/commands/output/output.ts';
 
 /**
  * Warns if remote clients can reach an app directly, bypassing the edge. Checks only this server's

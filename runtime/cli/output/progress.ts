@@ -1,6 +1,6 @@
 import { plainText } from '../../../machines/kernel/terminal-text.ts';
-import { byteCount, duration } from './format.ts';
-import type { Output } from './output.ts';
+import { byteCount, duration } from '../../library/commands/output/format.ts';
+import type { Output } from '../../library/commands/output/output.ts';
 
 /** No progress is shown for work that finishes within this time. */
 const QUIET_MS = 500;

@@ -2,7 +2,7 @@
 import { type Command, type Option } from 'commander';
 import { type Cli, type OptionValue } from '../command.ts';
 import { ALIASES } from '../aliases.ts';
-import { Output, type ProgressMode } from '../output/output.ts';
+import { Output, type ProgressMode } from '../../library/commands/output/output.ts';
 
 export interface NamedFile {
   readonly path: string;

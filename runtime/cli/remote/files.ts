@@ -9,7 +9,7 @@ import { VERSION } from '../../system/version.ts';
 import { cliError } from '../errors.ts';
 import { createByteProgress } from '../output/progress.ts';
 import { asCoded } from '../../deploy/errors.ts';
-import type { Output } from '../output/output.ts';
+import type { Output } from '../../library/commands/output/output.ts';
 import { Channel } from './channel.ts';
 import { responseSchema, helloSchema, type ReceiveResponse } from './messages.ts';
 import { meshCommand, outputOf, startSsh, type SshRun } from './ssh.ts';

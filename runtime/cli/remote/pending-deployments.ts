@@ -6,7 +6,7 @@ import { hash } from 'node:crypto';
 import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import { type Output } from '../output/output.ts';
+import { type Output } from '../../library/commands/output/output.ts';
 import { jsonAfterGreeting } from './login-shell.ts';
 import { meshCommand, outputOf, userFolder } from './ssh.ts';
 

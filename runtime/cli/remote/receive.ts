@@ -25,7 +25,7 @@ import { sizeLimits } from '../../workload/spore/verify.ts';
 import { type Invocation, type Run } from '../command.ts';
 import { restrictedUser } from '../../mesh/access/current-user.ts';
 import { EXIT, exitCodeOf } from '../exit-code.ts';
-import { byteCount } from '../output/format.ts';
+import { byteCount } from '../../library/commands/output/format.ts';
 import { retainedSettingsOf } from '../../deploy/database-presets.ts';
 import { asCoded } from '../../deploy/errors.ts';
 import { withDeployContext } from '../worker-pool.ts';

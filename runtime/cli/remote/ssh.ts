@@ -17,7 +17,7 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { execute } from '../../system/execute.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { cliError } from '../errors.ts';
-import { quoted } from '../output/format.ts';
+import { quoted } from '../../library/commands/output/format.ts';
 import {
   SHELL_PROBE,
   dependsOnShell,

@@ -11,7 +11,7 @@ import { programOnPath } from '../../workload/process/program.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
 import { freePort } from '../../system/free-port.ts';
-import { onSignals, serviceExitCode } from '../signals.ts';
+import { onSignals, serviceExitCode } from '../../library/commands/signals.ts';
 import { type CommandLine } from './command-line.ts';
 import { jsonAfterGreeting } from './login-shell.ts';
 import { querySsh, meshCommand, outputOf, startSsh, type SshRun } from './ssh.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parseManifestSource } from '../../../machines/workload/manifest.schema.ts';
 import { findHome, loadSettings } from '../../../runtime/cli/config.ts';
-import { count } from '../../../runtime/cli/option-values.ts';
+import { count } from '../../../runtime/library/commands/option-values.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { TEXT_ENCODINGS } from '../../support/text-encodings.ts';
 import { put } from '../../support/scratch.ts';

@@ -11,7 +11,7 @@ const LIBRARY = "runs in the user's own program";
 
 /** The files that may open a SQLite database by its path, and why no app controls that path. */
 const OPENS_DATABASES: Readonly<Record<string, string>> = {
-  'cli/journal-file.ts': 'acts as the owner',
+  'library/commands/journal/journal-file.ts': 'acts as the owner',
   'workload/data/copy.worker.ts': "runs as the app's user",
   'system/sqlite/database.ts': 'is checked at its callers',
   'library/storage/journal/journal.sqlite.ts': 'is checked at its callers',
@@ -105,7 +105,7 @@ const noRootInAppFolders: Rule = {
   ].map((use) => ({ files: { 'runtime/cli/a.ts': `${use}\n` }, at: 'runtime/cli/a.ts:1' })),
   clean: {
     'runtime/cli/a.ts': "withJournalFile(path, 'read', use);\ntoolIn(rights, paths.data, line);\n",
-    'runtime/cli/journal-file.ts': 'openJournal({ path });\n',
+    'runtime/library/commands/journal/journal-file.ts': 'openJournal({ path });\n',
   },
 };
 

@@ -22,8 +22,8 @@ import { findSandbox } from '../../../workload/process/sandbox.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { appsSignedBy } from '../package/trust.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
-import type { Output } from '../../output/output.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import type { Output } from '../../../library/commands/output/output.ts';
 import { readStdin } from '../../stdin.ts';
 import {
   parseKeyLines,
@@ -390,7 +390,7 @@ export const ls: Run = async ({ home, out }) => {
     ...userView(one),
     login: loginStateOf(one, lines, home, program),
   }));
-  const { table } = await import('../../output/table.ts');
+  const { table } = await import('../../../library/commands/output/table.ts');
   out.data(rows, (rows) =>
     table(
       ['name', 'may', 'apps', 'hosts', 'keys', 'login'],

@@ -16,7 +16,7 @@ import { CodedError, codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
 import { fingerprintOf } from '../../../mesh/access/ssh-keys.ts';
 import { writeAtomically } from '../../../system/durable.ts';
-import { quoted } from '../../output/format.ts';
+import { quoted } from '../../../library/commands/output/format.ts';
 import { assertSafePath } from '../../safe-folder.ts';
 
 /** A line that authorizes a key, whether or not `mesh` wrote it. */

@@ -13,7 +13,7 @@ import type { Cli, Run } from '../../command.ts';
 import { asUser } from '../../../mesh/access/current-user.ts';
 import { exitCodeOf } from '../../exit-code.ts';
 import { serveGit } from '../git/hook.ts';
-import { Output } from '../../output/output.ts';
+import { Output } from '../../../library/commands/output/output.ts';
 import { ALLOWED, authorizeRequest, splitShellWords } from './allowed-commands.ts';
 
 /** Column of the summaries in the help. */

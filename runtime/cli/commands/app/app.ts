@@ -7,10 +7,10 @@ import { APP_INSTANCES_MAX } from '../../../mesh/control/operations.ts';
 import { homePaths } from '../../../system/home.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { count } from '../../option-values.ts';
+import { count } from '../../../library/commands/option-values.ts';
 import { originToRecord, withOrigin } from '../../../deploy/origin.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
-import { shortDigest } from '../../output/format.ts';
+import { shortDigest } from '../../../library/commands/output/format.ts';
 import { formatHistory } from '../../output/history-text.ts';
 
 export const restart: Run = async (invocation) => {

@@ -25,10 +25,10 @@ import type { Invocation, Run } from '../../command.ts';
 import { legacyDifferences, parseEnvFile } from '../../../deploy/env-file.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT } from '../../exit-code.ts';
-import { text } from '../../option-values.ts';
-import { age, byteCount } from '../../output/format.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import { age, byteCount } from '../../../library/commands/output/format.ts';
 import { createProgress } from '../../output/progress.ts';
-import { table } from '../../output/table.ts';
+import { table } from '../../../library/commands/output/table.ts';
 import { readHidden, readStdin } from '../../stdin.ts';
 import { importWith, noteSaved } from './data.ts';
 

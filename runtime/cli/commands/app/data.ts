@@ -15,13 +15,13 @@ import type { SavedData } from '../../../mesh/data/data-control.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 import { eventPrinter } from '../../output/deploy-events.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
-import { duration, byteCount, formatAppState } from '../../output/format.ts';
-import type { Output } from '../../output/output.ts';
+import { duration, byteCount, formatAppState } from '../../../library/commands/output/format.ts';
+import type { Output } from '../../../library/commands/output/output.ts';
 import { createProgress } from '../../output/progress.ts';
-import { table } from '../../output/table.ts';
+import { table } from '../../../library/commands/output/table.ts';
 
 export const exportData: Run = async ({ args, options, typedApp, home, out }) => {
   const app = args['app'] ?? '';

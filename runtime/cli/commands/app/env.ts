@@ -8,10 +8,10 @@ import type { Invocation, Run } from '../../command.ts';
 import { legacyDifferences, parseEnvFile } from '../../../deploy/env-file.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
-import { count, text, parseVariables } from '../../option-values.ts';
+import { count, text, parseVariables } from '../../../library/commands/option-values.ts';
 import { originToRecord, withOrigin } from '../../../deploy/origin.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
-import type { Output } from '../../output/output.ts';
+import type { Output } from '../../../library/commands/output/output.ts';
 import { readHidden, readStdin } from '../../stdin.ts';
 
 /** Higher than the runtime's own limit, so that the runtime reports oversized values. */

@@ -9,7 +9,7 @@ import { homePaths } from '../../../system/home.ts';
 import { programOnPath } from '../../../workload/process/program.ts';
 import type { Run } from '../../command.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
-import { onSignals } from '../../signals.ts';
+import { onSignals } from '../../../library/commands/signals.ts';
 
 /** The command inherits this process's stdio, and its exit code becomes ours. */
 export const run: Run = async ({ home, operands, out }) => {

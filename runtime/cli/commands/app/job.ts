@@ -7,14 +7,14 @@ import { homePaths } from '../../../system/home.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { withServerWarnings } from '../../output/all-servers.ts';
-import { counted, duration } from '../../output/format.ts';
-import { onSignals } from '../../signals.ts';
+import { counted, duration } from '../../../library/commands/output/format.ts';
+import { onSignals } from '../../../library/commands/signals.ts';
 
 export const ls: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const job = await withServerWarnings(invocation, connectControl(home).job(args['app'] ?? ''));
   const hasServers = job.runs.some(({ machine: server }) => server !== undefined);
-  const { table } = await import('../../output/table.ts');
+  const { table } = await import('../../../library/commands/output/table.ts');
   out.note(`Next run: ${job.next ?? 'never'} (${job.schedule}, ${job.timeZone ?? 'UTC'}).`);
   if (job.runs.length === 0 && !out.json) return;
   out.data(job, ({ runs }) =>

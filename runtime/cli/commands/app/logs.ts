@@ -17,11 +17,11 @@ import { TAIL_LINES_MAX } from '../../../workload/logs/log-tail.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
-import { count, milliseconds, text } from '../../option-values.ts';
+import { count, milliseconds, text } from '../../../library/commands/option-values.ts';
 import { formatAccessEntry, parseAccessLine } from '../../output/access-text.ts';
 import { logsOfAllServers } from '../../output/all-servers.ts';
-import { paint, type Output } from '../../output/output.ts';
-import { onSignals } from '../../signals.ts';
+import { paint, type Output } from '../../../library/commands/output/output.ts';
+import { onSignals } from '../../../library/commands/signals.ts';
 
 const LINES_DEFAULT = 50;
 const SINCE_MS_MAX = 366 * 24 * 60 * 60 * 1_000;

@@ -1,7 +1,7 @@
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Run } from '../../command.ts';
 import { withServerWarnings } from '../../output/all-servers.ts';
-import { age } from '../../output/format.ts';
+import { age } from '../../../library/commands/output/format.ts';
 import { formatCertificate, hasIdentities } from '../../output/identity-text.ts';
 
 /** Lists the instances in a table that fits 80 columns. The JSON output contains every field. */
@@ -11,7 +11,7 @@ export const run: Run = async (invocation) => {
   if (rows.length === 0)
     out.note('No instances are running. To deploy an app: mesh run shop ./shop');
   if (rows.length === 0 && !out.json) return;
-  const { table } = await import('../../output/table.ts');
+  const { table } = await import('../../../library/commands/output/table.ts');
   const hasCertificates = hasIdentities(rows);
   out.data(rows, (rows) =>
     table(

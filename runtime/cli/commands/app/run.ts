@@ -9,7 +9,13 @@ import type { RunRequest } from '../../../mesh/control/mesh-control.ts';
 import { AMOUNT_MAX, APP_INSTANCES_MAX } from '../../../mesh/control/operations.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { count, imageOptions, originOption, text, parseVariables } from '../../option-values.ts';
+import {
+  count,
+  imageOptions,
+  originOption,
+  text,
+  parseVariables,
+} from '../../../library/commands/option-values.ts';
 import { eventPrinter } from '../../output/deploy-events.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
 

@@ -20,11 +20,11 @@ import {
   formatLogFailure,
   shortDigest,
   formatAppState,
-} from '../../output/format.ts';
+} from '../../../library/commands/output/format.ts';
 import { formatServing } from '../../output/history-text.ts';
 import { hasIdentities, formatIdentity } from '../../output/identity-text.ts';
-import type { Output } from '../../output/output.ts';
-import { table } from '../../output/table.ts';
+import type { Output } from '../../../library/commands/output/output.ts';
+import { table } from '../../../library/commands/output/table.ts';
 
 /** Number of deployments in the text output. `mesh history` lists all of them. */
 const RECENT_DEPLOYMENTS = 5;

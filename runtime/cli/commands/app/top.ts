@@ -6,9 +6,9 @@ import type { GroupUsage } from '../../../workload/process/usage.ts';
 import type { Run } from '../../command.ts';
 import { noteUnreachable } from '../../output/all-servers.ts';
 import { disksOf, versionBytes, type Disks } from '../../output/disk-text.ts';
-import { byteCount } from '../../output/format.ts';
-import { table } from '../../output/table.ts';
-import { onSignals } from '../../signals.ts';
+import { byteCount } from '../../../library/commands/output/format.ts';
+import { table } from '../../../library/commands/output/table.ts';
+import { onSignals } from '../../../library/commands/signals.ts';
 
 /** CPU time is counted in 10 ms ticks, so a shorter sampling interval would be imprecise. */
 const INTERVAL_MS = 1_000;

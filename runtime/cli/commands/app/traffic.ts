@@ -2,10 +2,10 @@ import type { Period, Traffic } from '../../../library/inspector/ui/views.types.
 import { connectControl } from '../../../mesh/control/client.ts';
 import { RETENTION_MS } from '../../../mesh/usage/usage-control.ts';
 import type { Run } from '../../command.ts';
-import { milliseconds } from '../../option-values.ts';
+import { milliseconds } from '../../../library/commands/option-values.ts';
 import { noteUnreachable } from '../../output/all-servers.ts';
-import { byteCount, counted } from '../../output/format.ts';
-import { table } from '../../output/table.ts';
+import { byteCount, counted } from '../../../library/commands/output/format.ts';
+import { table } from '../../../library/commands/output/table.ts';
 
 const DAY_MS = 86_400_000;
 const HOUR_MS = 3_600_000;

@@ -3,7 +3,7 @@ import { connectControl } from '../../../mesh/control/client.ts';
 import type { ClusterClient } from '../../../library/storage/keyed/file-requests.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 
 /** Returns undefined without `--app`. `file` is a SQLite file in the app's volume. */
 export function appCaller(invocation: Invocation, file = invocation.args['journal']) {

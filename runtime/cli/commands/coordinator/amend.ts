@@ -33,8 +33,8 @@ import { writeFileAtomic } from '../../../system/durable.ts';
 import { generateIfMissing } from '../../../workload/spore/keys.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { count, text } from '../../option-values.ts';
-import { shortDigest } from '../../output/format.ts';
+import { count, text } from '../../../library/commands/option-values.ts';
+import { shortDigest } from '../../../library/commands/output/format.ts';
 import { withPool } from '../../worker-pool.ts';
 import { commandFor, folderOf, notePrinter, targetOf } from './target.ts';
 

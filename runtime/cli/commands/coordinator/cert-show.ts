@@ -6,8 +6,8 @@ import {
 import { savedText, trimmedLines } from '../../../system/saved-text.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { duration } from '../../output/format.ts';
-import { paint } from '../../output/output.ts';
+import { duration } from '../../../library/commands/output/format.ts';
+import { paint } from '../../../library/commands/output/output.ts';
 import { readStdin } from '../../stdin.ts';
 import { readBytes } from '../../../deploy/coordinator/connection.ts';
 

@@ -20,10 +20,10 @@ import {
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 import { originToRecord } from '../../../deploy/origin.ts';
-import { counted } from '../../output/format.ts';
-import { table } from '../../output/table.ts';
+import { counted } from '../../../library/commands/output/format.ts';
+import { table } from '../../../library/commands/output/table.ts';
 import { amendActiveManifest } from './amend.ts';
 import { builtInAddress, folderOf } from './target.ts';
 

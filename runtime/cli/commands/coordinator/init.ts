@@ -1,7 +1,7 @@
 import { join, relative } from 'node:path';
 import { createFolder, type InitCoordinatorOptions } from '../../../deploy/coordinator/init.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 import { commandFor, folderOf, notePrinter, parseAddress } from './target.ts';
 
 /**

@@ -6,8 +6,8 @@ import { ownerKeyPath, readOwnerKey, signSet } from '../../../coordinator/owner-
 import { readPrepared, writeTo } from '../../../deploy/coordinator/owner-files.ts';
 import { getManifest } from '../../../deploy/coordinator/set-manifest.ts';
 import type { Run } from '../../command.ts';
-import { text } from '../../option-values.ts';
-import { shortDigest } from '../../output/format.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import { shortDigest } from '../../../library/commands/output/format.ts';
 import { commandFor, folderOf, notePrinter, targetOf } from './target.ts';
 
 /** Prints the active manifest exactly as it was set. */

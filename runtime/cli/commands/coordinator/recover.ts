@@ -1,6 +1,6 @@
 import { recoverCoordinator } from '../../../deploy/coordinator/recover.ts';
 import type { Run } from '../../command.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 import { notePrinter, targetOf } from './target.ts';
 
 /** Recovers a Coordinator with a seed share, after attesting it. */

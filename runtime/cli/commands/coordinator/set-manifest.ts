@@ -11,8 +11,8 @@ import {
 import { isDigestOrPrefix } from '../../../deploy/digests.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
-import { shortDigest } from '../../output/format.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import { shortDigest } from '../../../library/commands/output/format.ts';
 import { commandFor, notePrinter, targetOf } from './target.ts';
 
 /**

@@ -10,9 +10,9 @@ import { createLogger } from '../../../mesh/telemetry/logger.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import type { ExitCode } from '../../exit-code.ts';
-import { count, text } from '../../option-values.ts';
-import type { Output } from '../../output/output.ts';
-import { onSignals, serviceExitCode } from '../../signals.ts';
+import { count, text } from '../../../library/commands/option-values.ts';
+import type { Output } from '../../../library/commands/output/output.ts';
+import { onSignals, serviceExitCode } from '../../../library/commands/signals.ts';
 import { folderOf, parseAddress } from './target.ts';
 
 /** Maximum delay between attempts to recover from peers, in milliseconds. */

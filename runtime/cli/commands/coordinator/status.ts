@@ -1,8 +1,8 @@
 import type { Run } from '../../command.ts';
 import { connectTo } from '../../../deploy/coordinator/connection.ts';
 import { addressOf, commandFor, folderOf } from './target.ts';
-import { age, duration, shortDigest } from '../../output/format.ts';
-import { table } from '../../output/table.ts';
+import { age, duration, shortDigest } from '../../../library/commands/output/format.ts';
+import { table } from '../../../library/commands/output/table.ts';
 import type { GetStatusResponse } from '../../../coordinator/rpc/generated/user-api.ts';
 
 /** Chosen so that the whole output fits on one screen. */

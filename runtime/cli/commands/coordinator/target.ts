@@ -11,8 +11,8 @@ import { homePaths } from '../../../system/home.ts';
 import { isListening } from '../../../system/socket/is-listening.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
-import type { Output } from '../../output/output.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import type { Output } from '../../../library/commands/output/output.ts';
 import { assertSafePath } from '../../safe-folder.ts';
 
 type Given = Pick<Invocation, 'options' | 'home'>;

@@ -2,8 +2,8 @@ import { join, resolve } from 'node:path';
 import { verifyCoordinator, type MeshCheck } from '../../../deploy/coordinator/verify.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
-import { paint } from '../../output/output.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import { paint } from '../../../library/commands/output/output.ts';
 import { notePrinter, targetOf } from './target.ts';
 
 /**

@@ -2,9 +2,9 @@ import { addDatabase } from '../../../deploy/add-database.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 import { timeoutMsOf } from '../../output/follow-deployment.ts';
-import { onSignals } from '../../signals.ts';
+import { onSignals } from '../../../library/commands/signals.ts';
 import { withDeployContext } from '../../worker-pool.ts';
 
 export const add: Run = async (invocation) => {

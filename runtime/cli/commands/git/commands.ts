@@ -5,8 +5,8 @@ import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
-import { table } from '../../output/table.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import { table } from '../../../library/commands/output/table.ts';
 import { removeBuildDirs } from '../../../deploy/git/build.ts';
 import {
   appOfRepository,

@@ -17,7 +17,7 @@ import {
 import { assertDiskSpace, availableBytes } from '../../../deploy/push-limits.ts';
 import { cliError } from '../../errors.ts';
 import type { ExitCode } from '../../exit-code.ts';
-import { quoted } from '../../output/format.ts';
+import { quoted } from '../../../library/commands/output/format.ts';
 
 /** Like `openRepository`, but also installs the hook that deploys each push. */
 export const openWithHook: typeof openRepository = async (home, app, options) => {

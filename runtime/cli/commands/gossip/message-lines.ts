@@ -1,7 +1,7 @@
 /** Formats gossip messages for the terminal. */
 import { progressOf, type MessageView } from '../../../gossip/message-view.ts';
-import { duration } from '../../output/format.ts';
-import { paint } from '../../output/output.ts';
+import { duration } from '../../../library/commands/output/format.ts';
+import { paint } from '../../../library/commands/output/output.ts';
 
 /** Number of id digits shown; enough for a user to tell peers apart. */
 const ID_SHOWN = 8;

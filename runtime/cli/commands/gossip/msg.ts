@@ -14,9 +14,9 @@ import type {
 import type { Run, Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import type { ExitCode } from '../../exit-code.ts';
-import { text, count } from '../../option-values.ts';
-import { counted } from '../../output/format.ts';
-import { onSignals } from '../../signals.ts';
+import { text, count } from '../../../library/commands/option-values.ts';
+import { counted } from '../../../library/commands/output/format.ts';
+import { onSignals } from '../../../library/commands/signals.ts';
 import { readStdin } from '../../stdin.ts';
 import { formatMessage } from './message-lines.ts';
 

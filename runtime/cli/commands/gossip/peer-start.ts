@@ -3,7 +3,7 @@ import { createFeed } from '../../../dashboard/feed/feed.ts';
 import { serveTree } from '../../../mesh/control/standalone.ts';
 import { createLogger } from '../../../mesh/telemetry/logger.ts';
 import type { Run } from '../../command.ts';
-import { count } from '../../option-values.ts';
+import { count } from '../../../library/commands/option-values.ts';
 import { relayOf } from './sync.ts';
 import { serveUntilSignal } from '../../serve-until-signal.ts';
 

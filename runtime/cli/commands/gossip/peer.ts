@@ -9,8 +9,8 @@ import { pastedHex } from '../../../system/saved-text.ts';
 import { readPublicKey } from '../../../workload/spore/keys.fs.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
-import { age, counted } from '../../output/format.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import { age, counted } from '../../../library/commands/output/format.ts';
 import { formatGroup } from './group.ts';
 import { peerName } from './message-lines.ts';
 
@@ -58,7 +58,7 @@ export const ls: Run = async ({ home, out, settings }) => {
   const rows = await withPeerApi(home, meshId, (api) => api.peers());
   if (rows.length === 0) out.note('There are no peers. Add one: mesh peer add KEY --name NAME');
   if (rows.length === 0 && !out.json) return;
-  const { table } = await import('../../output/table.ts');
+  const { table } = await import('../../../library/commands/output/table.ts');
   const since = (time: string | null): string => (time === null ? '-' : age(time, Date.now()));
   out.data(rows, (rows) =>
     table(

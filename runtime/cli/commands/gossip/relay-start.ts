@@ -7,7 +7,7 @@ import { createLogger } from '../../../mesh/telemetry/logger.ts';
 import { cliError } from '../../errors.ts';
 import type { Run } from '../../command.ts';
 import { serveUntilSignal } from '../../serve-until-signal.ts';
-import { count, text } from '../../option-values.ts';
+import { count, text } from '../../../library/commands/option-values.ts';
 
 /** Stores messages for peers until SIGTERM (exit 0) or Ctrl-C (exit 130). */
 export const run: Run = async (invocation) => {

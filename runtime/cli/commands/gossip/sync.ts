@@ -7,10 +7,10 @@ import { peerPaths } from '../../../gossip/peer/peer-home.ts';
 import type { Invocation, Run } from '../../command.ts';
 import type { Settings } from '../../config.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
-import { count } from '../../option-values.ts';
-import { counted, duration } from '../../output/format.ts';
+import { count } from '../../../library/commands/option-values.ts';
+import { counted, duration } from '../../../library/commands/output/format.ts';
 import { createProgress } from '../../output/progress.ts';
-import { onSignals, type Signals } from '../../signals.ts';
+import { onSignals, type Signals } from '../../../library/commands/signals.ts';
 import { peerName } from './message-lines.ts';
 
 const TIMEOUT_S_DEFAULT = 600;

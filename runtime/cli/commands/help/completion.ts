@@ -2,7 +2,7 @@ import type { Cli, CommandSpec, Invocation, OptionSpec, Run } from '../../comman
 import { findHome } from '../../config.ts';
 import { cliError } from '../../errors.ts';
 import { synonymsOf, withoutSynonym } from '../../aliases.ts';
-import { Output } from '../../output/output.ts';
+import { Output } from '../../../library/commands/output/output.ts';
 
 /**
  * Prints a shell completion script. The script calls `mesh complete`, so it never goes out of date.

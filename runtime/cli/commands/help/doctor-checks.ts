@@ -25,7 +25,7 @@ import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
 import { checkServers } from '../node/checks.ts';
 import type { Settings } from '../../config.ts';
 import { becomeOwner } from '../../elevate.ts';
-import { byteCount, counted, formatLogFailure } from '../../output/format.ts';
+import { byteCount, counted, formatLogFailure } from '../../../library/commands/output/format.ts';
 import { asCoded } from '../../../deploy/errors.ts';
 import { systemProgram } from '../../../workload/image/support.ts';
 import { programOnPath } from '../../../workload/process/program.ts';

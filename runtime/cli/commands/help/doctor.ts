@@ -1,7 +1,7 @@
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { checkAll, type Finding } from './doctor-checks.ts';
-import { paint } from '../../output/output.ts';
+import { paint } from '../../../library/commands/output/output.ts';
 
 const MARKS: Readonly<Record<Finding['verdict'], readonly ['green' | 'yellow' | 'red', string]>> = {
   ok: ['green', 'ok  '],

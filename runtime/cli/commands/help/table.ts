@@ -23,7 +23,7 @@ export const HELP_COMMANDS: readonly CommandSpec[] = [
     name: 'explain',
     summary: 'explain an error code, or list all codes',
     args: [{ name: '[code]', summary: 'error code, MESH_ERR_…' }],
-    load: async () => (await import('./explain.ts')).run,
+    load: async () => (await import('../../../library/commands/help/explain.ts')).run,
   },
   {
     name: 'doctor',

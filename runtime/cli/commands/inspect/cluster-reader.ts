@@ -16,10 +16,10 @@ import { loadPg } from '../../../library/storage/postgres/connections.postgres.t
 import { requestClient, type ClusterClient } from '../../../library/storage/keyed/file-requests.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { counted } from '../../output/format.ts';
-import { withCluster } from '../cluster/open-journal.ts';
-import { importInto, restoreIn } from '../cluster/cluster.ts';
-import { callJournal } from './journal.ts';
+import { counted } from '../../../library/commands/output/format.ts';
+import { withCluster } from '../../../library/commands/cluster/open-journal.ts';
+import { importInto, restoreIn } from '../../../library/commands/cluster/cluster.ts';
+import { callJournal } from '../../../library/commands/journal/journal.ts';
 
 /** The app answers for its SQLite file, so the numbers may be anything. */
 async function problemsOf(cluster: ClusterClient): Promise<string[][]> {

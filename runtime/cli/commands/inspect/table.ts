@@ -66,7 +66,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     ],
     options: [{ flags: '--port <port>', summary: 'port on 127.0.0.1 (default: any free port)' }],
     examples: ['mesh inspect open night.jsonl', 'mesh inspect open ./door.machine.ts'],
-    load: async () => (await import('./open.ts')).openRecording,
+    load: async () => (await import('../../../library/commands/inspect/open.ts')).openRecording,
   },
   {
     name: 'send',
@@ -86,7 +86,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     summary: 'list quarantined actor snapshots',
     args: [{ name: '<file>', summary: 'journal file of a stopped tree' }],
     examples: ['mesh journal ls shop.sqlite', 'mesh journal ls shop.sqlite --json'],
-    load: async () => (await import('./journal.ts')).ls,
+    load: async () => (await import('../../../library/commands/journal/journal.ts')).ls,
   },
   {
     name: 'journal show',
@@ -94,7 +94,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     args: STORED_ACTOR,
     options: [APP_OPTION],
     examples: ['mesh journal show shop.sqlite shop/wallet'],
-    load: async () => (await import('./journal.ts')).show,
+    load: async () => (await import('../../../library/commands/journal/journal.ts')).show,
   },
   {
     name: 'journal retry',
@@ -102,7 +102,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     args: STORED_ACTOR,
     options: [APP_OPTION],
     examples: ['mesh journal retry shop.sqlite shop/wallet'],
-    load: async () => (await import('./journal.ts')).retry,
+    load: async () => (await import('../../../library/commands/journal/journal.ts')).retry,
   },
   {
     name: 'journal repair',
@@ -110,7 +110,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     args: [...STORED_ACTOR, { name: '[edited]', summary: 'edited output of `mesh journal show`' }],
     options: [APP_OPTION],
     examples: ['mesh journal repair shop.sqlite shop/wallet wallet.json'],
-    load: async () => (await import('./journal.ts')).repair,
+    load: async () => (await import('../../../library/commands/journal/journal.ts')).repair,
   },
   {
     name: 'journal discard',
@@ -118,7 +118,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     args: STORED_ACTOR,
     options: [APP_OPTION],
     examples: ['mesh journal discard shop.sqlite shop/wallet'],
-    load: async () => (await import('./journal.ts')).discard,
+    load: async () => (await import('../../../library/commands/journal/journal.ts')).discard,
   },
   {
     name: 'journal restore',
@@ -128,6 +128,6 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
       { name: '<path>', summary: 'path of the actor, as in `mesh journal ls`' },
     ],
     examples: ['mesh journal restore shop.sqlite shop/order-17'],
-    load: async () => (await import('./journal.ts')).restore,
+    load: async () => (await import('../../../library/commands/journal/journal.ts')).restore,
   },
 ];

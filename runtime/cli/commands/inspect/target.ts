@@ -11,7 +11,7 @@ import { homePaths } from '../../../system/home.ts';
 import { controlError } from '../../../system/socket/errors.ts';
 import { isListening } from '../../../system/socket/is-listening.ts';
 import type { Invocation } from '../../command.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 
 const MESH = 'mesh';
 

@@ -1,8 +1,8 @@
 import type { TreeNode } from '../../../../supervisor/index.ts';
 import type { Run } from '../../command.ts';
 import { noteUnreachable } from '../../output/all-servers.ts';
-import { age, counted } from '../../output/format.ts';
-import { paint } from '../../output/output.ts';
+import { age, counted } from '../../../library/commands/output/format.ts';
+import { paint } from '../../../library/commands/output/output.ts';
 import { connectToTree } from './target.ts';
 
 /** Prints the supervision tree of each server, or of a standalone Coordinator, peer or relay. */

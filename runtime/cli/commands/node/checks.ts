@@ -1,6 +1,6 @@
 import { connectControl } from '../../../mesh/control/client.ts';
 import { serverProblems } from '../../../mesh/servers/server-problems.ts';
-import { counted } from '../../output/format.ts';
+import { counted } from '../../../library/commands/output/format.ts';
 import { asCoded } from '../../../deploy/errors.ts';
 
 /** The `mesh doctor` check for the servers of a running mesh. Never rejects. */

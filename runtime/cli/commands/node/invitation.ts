@@ -1,6 +1,6 @@
 import { savedText } from '../../../system/saved-text.ts';
 import type { Invocation } from '../../command.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 import { readStdin } from '../../stdin.ts';
 
 /** Large enough for the addresses of many servers. */

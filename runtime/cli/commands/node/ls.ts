@@ -3,8 +3,8 @@ import { serverProblems } from '../../../mesh/servers/server-problems.ts';
 import type { MachineView } from '../../../mesh/servers/servers.ts';
 import { VERSION } from '../../../system/version.ts';
 import type { Run } from '../../command.ts';
-import { age } from '../../output/format.ts';
-import { table } from '../../output/table.ts';
+import { age } from '../../../library/commands/output/format.ts';
+import { table } from '../../../library/commands/output/table.ts';
 import { upgradeOrder } from './upgrade-order.ts';
 
 const roleOf = ({ isVoter, hasStore, isLeading }: MachineView): string =>

@@ -8,7 +8,7 @@ import { missingDataHint } from '../../../workload/data/errors.ts';
 import type { Run } from '../../command.ts';
 import { SYSTEM_CONFIG } from '../../config.ts';
 import { cliError } from '../../errors.ts';
-import type { Output } from '../../output/output.ts';
+import type { Output } from '../../../library/commands/output/output.ts';
 import { createProgress } from '../../output/progress.ts';
 import { replacementOf } from './replacement.ts';
 

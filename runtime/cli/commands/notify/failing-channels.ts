@@ -1,6 +1,6 @@
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
-import type { Output } from '../../output/output.ts';
+import type { Output } from '../../../library/commands/output/output.ts';
 
 /** Warns on stderr about alert channels that fail, since they cannot report that themselves. */
 export async function noteFailingChannels(

@@ -10,9 +10,9 @@ import { ALERT_KINDS, type TroubleKind } from '../../../mesh/alerts/incidents.ts
 import { readSavedText, savedText, trimmed } from '../../../system/saved-text.ts';
 import type { Invocation, OptionValue, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
-import { age, duration } from '../../output/format.ts';
-import { table } from '../../output/table.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import { age, duration } from '../../../library/commands/output/format.ts';
+import { table } from '../../../library/commands/output/table.ts';
 import { readHidden, readStdin } from '../../stdin.ts';
 
 /** Splits an option that was repeated or given with commas. */

@@ -2,9 +2,9 @@ import { manifestView } from '../../../../machines/workload/manifest.schema.ts';
 import { isCreationTime, packSpore } from '../../../deploy/spores.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 import { eventPrinter } from '../../output/deploy-events.ts';
-import { byteCount } from '../../output/format.ts';
+import { byteCount } from '../../../library/commands/output/format.ts';
 import { withPool } from '../../worker-pool.ts';
 
 export const run: Run = async ({ args, options, out }) => {

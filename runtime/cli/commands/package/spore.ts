@@ -8,9 +8,9 @@ import { publishSpore, verifySpore } from '../../../deploy/spores.ts';
 import type { Run } from '../../command.ts';
 import { isDigestOrPrefix } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
-import { shortDigest } from '../../output/format.ts';
-import { paint } from '../../output/output.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import { shortDigest } from '../../../library/commands/output/format.ts';
+import { paint } from '../../../library/commands/output/output.ts';
 import { createByteProgress } from '../../output/progress.ts';
 import { withPool } from '../../worker-pool.ts';
 

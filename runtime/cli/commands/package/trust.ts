@@ -5,8 +5,8 @@ import { connectControl } from '../../../mesh/control/client.ts';
 import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
 import { listTrustedKeys, nameOrIdOf, trustKey, untrustKey } from '../../../deploy/keys.ts';
 import type { Run } from '../../command.ts';
-import { text } from '../../option-values.ts';
-import { table } from '../../output/table.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import { table } from '../../../library/commands/output/table.ts';
 import { replicateAccess } from '../access/replicate.ts';
 
 export const add: Run = async (invocation) => {

@@ -8,10 +8,10 @@ import { exportProject } from '../../../deploy/mesh-state.ts';
 import { namesInMesh } from '../../../deploy/project-names.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Run } from '../../command.ts';
-import { originOption } from '../../option-values.ts';
+import { originOption } from '../../../library/commands/option-values.ts';
 import { timeoutMsOf } from '../../output/follow-deployment.ts';
-import { counted } from '../../output/format.ts';
-import { onSignals, type Signals } from '../../signals.ts';
+import { counted } from '../../../library/commands/output/format.ts';
+import { onSignals, type Signals } from '../../../library/commands/signals.ts';
 import { readStdin } from '../../stdin.ts';
 import { withDeployContext } from '../../worker-pool.ts';
 

@@ -11,9 +11,9 @@ import type { Invocation, Run } from '../../command.ts';
 import { SYSTEM_CONFIG, SYSTEM_HOME, findHome, type Settings } from '../../config.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT } from '../../exit-code.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 import { throwWithPort } from '../../output/port-error.ts';
-import { table } from '../../output/table.ts';
+import { table } from '../../../library/commands/output/table.ts';
 import {
   isServiceOf,
   isSystem,

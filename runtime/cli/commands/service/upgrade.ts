@@ -7,7 +7,7 @@ import { VERSION } from '../../../system/version.ts';
 import type { MeshInfo } from '../../../workload/mesh-status.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import type { Output } from '../../output/output.ts';
+import type { Output } from '../../../library/commands/output/output.ts';
 import { renewService } from '../../service/systemctl.ts';
 import { upgradeOrder } from '../node/upgrade-order.ts';
 import { stepsOutsideMesh, upgradeSteps } from './upgrade-steps.ts';

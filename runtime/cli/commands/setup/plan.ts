@@ -3,7 +3,7 @@ import semver from 'semver';
 import { addressText } from '../../../edge/listen-address.ts';
 import { SYSTEM_CONFIG, SYSTEM_HOME, type Settings } from '../../config.ts';
 import { cliError } from '../../errors.ts';
-import { byteCount, quoted } from '../../output/format.ts';
+import { byteCount, quoted } from '../../../library/commands/output/format.ts';
 import type { Platform } from '../../release/archive.ts';
 import { COMMAND, RELEASES, type ServerFacts } from './facts.ts';
 import { changedSettings, parseSettings, type Wanted } from './settings.ts';

@@ -1,6 +1,6 @@
 /** The optional programs that `mesh setup` offers to install on a server. */
 import { cliError } from '../../errors.ts';
-import { quoted } from '../../output/format.ts';
+import { quoted } from '../../../library/commands/output/format.ts';
 
 /** `name` is the package name for apt and, except for iproute2, for dnf. `program` shows whether it is installed. */
 export const TOOLS = [

@@ -6,7 +6,7 @@ import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 
 const SCRIPT = fileURLToPath(new URL('tour.mjs', import.meta.url));
 const PACKAGE = resolve(dirname(SCRIPT), '../../../..');

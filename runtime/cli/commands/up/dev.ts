@@ -17,9 +17,9 @@ import { deployDemo, prepareDemo, type Demo } from '../../dev/demo.ts';
 import type { ExitCode } from '../../exit-code.ts';
 import { freePort } from '../../../system/free-port.ts';
 import { devPeer } from '../../peer-options.ts';
-import { count } from '../../option-values.ts';
-import { shortDigest } from '../../output/format.ts';
-import { paint } from '../../output/output.ts';
+import { count } from '../../../library/commands/option-values.ts';
+import { shortDigest } from '../../../library/commands/output/format.ts';
+import { paint } from '../../../library/commands/output/output.ts';
 import { serve } from '../../serve.ts';
 
 /** Runs a complete local mesh with a sample app until Ctrl-C. */

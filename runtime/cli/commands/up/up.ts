@@ -8,7 +8,7 @@ import type { Settings } from '../../config.ts';
 import { cliError } from '../../errors.ts';
 import type { ExitCode } from '../../exit-code.ts';
 import { upPeer } from '../../peer-options.ts';
-import { text } from '../../option-values.ts';
+import { text } from '../../../library/commands/option-values.ts';
 import { serve } from '../../serve.ts';
 import { checkListen } from '../../serving-options.ts';
 import { checkCertificateFiles } from '../../../edge/tls/certificate-files.ts';

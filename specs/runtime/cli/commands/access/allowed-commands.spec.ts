@@ -7,7 +7,7 @@ import {
   splitShellWords,
   ALLOWED,
 } from '../../../../../runtime/cli/commands/access/allowed-commands.ts';
-import { quoted } from '../../../../../runtime/cli/output/format.ts';
+import { quoted } from '../../../../../runtime/library/commands/output/format.ts';
 import { COMMANDS, GLOBAL_OPTIONS } from '../../../../../runtime/cli/command-table.ts';
 import { CLI } from '../../../../../runtime/cli/program.ts';
 import { parseCommandLine } from '../../../../../runtime/cli/remote/command-line.ts';

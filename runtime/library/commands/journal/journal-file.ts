@@ -3,13 +3,13 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
-import { journalError, type Journal } from '../../supervisor/index.ts';
-import { systemClock } from '../system/clock.system.ts';
-import { openJournal } from '../library/storage/journal/journal.sqlite.ts';
-import { SQLITE, sqliteCodeOf } from '../system/sqlite/database.ts';
+import { CodedError, codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { journalError, type Journal } from '../../../../supervisor/index.ts';
+import { systemClock } from '../../../system/clock.system.ts';
+import { openJournal } from '../../storage/journal/journal.sqlite.ts';
+import { SQLITE, sqliteCodeOf } from '../../../system/sqlite/database.ts';
 import { actAsOwner, prepareToActAsOwner } from './act-as-owner.ts';
-import { cliError } from './errors.ts';
+import { cliError } from '../../../cli/errors.ts';
 
 export type Access = 'read' | 'write';
 

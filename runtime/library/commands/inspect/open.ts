@@ -1,10 +1,10 @@
 /** Separate from the other `inspect` commands, whose imports would delay the first chart. */
 import { readFile, stat } from 'node:fs/promises';
-import { inspectError } from '../../../library/inspector/errors.ts';
-import { RECORDING_BYTES_MAX } from '../../../library/inspector/recording/bounds.ts';
-import type { Run } from '../../command.ts';
-import { count } from '../../option-values.ts';
-import { onSignals, serviceExitCode } from '../../signals.ts';
+import { inspectError } from '../../inspector/errors.ts';
+import { RECORDING_BYTES_MAX } from '../../inspector/recording/bounds.ts';
+import type { Run } from '../../../cli/command.ts';
+import { count } from '../option-values.ts';
+import { onSignals, serviceExitCode } from '../signals.ts';
 
 export const PORTS = { min: 0, max: 65_535 };
 
@@ -15,11 +15,9 @@ export const openRecording: Run = async (invocation) => {
   const path = args['file'] ?? '';
   const options = port === undefined ? {} : { port };
   const replay = /\.[cm]?[jt]sx?(#|$)/.test(path)
-    ? await (
-        await import('../../../library/inspector/stepper/stepper.ts')
-      ).inspectMachine(path, options)
+    ? await (await import('../../inspector/stepper/stepper.ts')).inspectMachine(path, options)
     : await (
-        await import('../../../library/inspector/inspector.ts')
+        await import('../../inspector/inspector.ts')
       ).startReplay(await readRecording(path), options);
   const signals = onSignals();
   try {

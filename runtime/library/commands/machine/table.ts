@@ -1,5 +1,5 @@
 /** The commands that list, draw and test state machines. */
-import type { CommandSpec, OptionSpec } from '../../command.ts';
+import type { CommandSpec, OptionSpec } from '../../../cli/command.ts';
 
 const RESUME_VERSION: OptionSpec = {
   flags: '--resume-version <version>',

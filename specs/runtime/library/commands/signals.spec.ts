@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { onSignals } from '../../../runtime/cli/signals.ts';
+import { onSignals } from '../../../../runtime/library/commands/signals.ts';
 
 it('onSignals aborts the work of this process when it forwards a signal', () => {
   const signals = onSignals();

@@ -6,9 +6,9 @@
 import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { dirname, isAbsolute } from 'node:path';
-import { isAppUser } from '../workload/process/app-user.ts';
-import { orNull } from '../workload/process/proc.ts';
-import { programOnPath } from '../workload/process/program.ts';
+import { isAppUser } from '../../../workload/process/app-user.ts';
+import { orNull } from '../../../workload/process/proc.ts';
+import { programOnPath } from '../../../workload/process/program.ts';
 
 /** Opens a name without opening or following the file behind it (open(2)). */
 const O_PATH_NOFOLLOW = 0o10_000_000 | fs.constants.O_NOFOLLOW;

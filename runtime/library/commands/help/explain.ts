@@ -1,8 +1,8 @@
-import { ERROR_CATALOG, RENAMED_CODES } from '../../error-catalog.ts';
-import type { Run } from '../../command.ts';
-import { cliError } from '../../errors.ts';
+import { ERROR_CATALOG, RENAMED_CODES } from '../../../cli/error-catalog.ts';
+import type { Run } from '../../../cli/command.ts';
+import { cliError } from '../../../cli/errors.ts';
 import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
-import { exitCodeOf } from '../../exit-code.ts';
+import { exitCodeOf } from '../../../cli/exit-code.ts';
 
 const LINE_COLUMNS = 80;
 

@@ -1,14 +1,14 @@
 /** The CLI's output: results go to stdout, and messages for the user go to stderr. */
 import { styleText } from 'node:util';
-import type { CodedError, ErrorJson } from '../../../machines/kernel/coded-error.ts';
+import type { CodedError, ErrorJson } from '../../../../machines/kernel/coded-error.ts';
 import {
   colouredText,
   jsonText,
   plainText,
   plainValue,
-} from '../../../machines/kernel/terminal-text.ts';
-import { asCoded } from '../../deploy/errors.ts';
-import { stderrOutput } from '../../system/log-output.ts';
+} from '../../../../machines/kernel/terminal-text.ts';
+import { asCoded } from '../../../deploy/errors.ts';
+import { stderrOutput } from '../../../system/log-output.ts';
 
 export type ProgressMode = 'auto' | 'tty' | 'plain' | 'quiet';
 type Style = Parameters<typeof styleText>[0];

@@ -8,18 +8,14 @@ import {
   modelOf,
   moduleOf,
 } from '../../../built-in-machines/catalog.ts';
-import { chartOf, statesOf, type Chart } from '../../../library/charts/chart.ts';
-import type {
-  Acceptable,
-  Finding,
-  Migrate,
-} from '../../../library/testing/releases/check-release.ts';
-import { chartError } from '../../../library/charts/errors.ts';
-import { postgresJournal } from '../../../library/storage/postgres/postgres-journal.ts';
-import type { Run, Invocation } from '../../command.ts';
-import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
-import { table } from '../../output/table.ts';
+import { chartOf, statesOf, type Chart } from '../../charts/chart.ts';
+import type { Acceptable, Finding, Migrate } from '../../testing/releases/check-release.ts';
+import { chartError } from '../../charts/errors.ts';
+import { postgresJournal } from '../../storage/postgres/postgres-journal.ts';
+import type { Run, Invocation } from '../../../cli/command.ts';
+import { cliError } from '../../../cli/errors.ts';
+import { text } from '../option-values.ts';
+import { table } from '../output/table.ts';
 
 /** Lists the state machines that are built into this package. */
 export const ls: Run = async ({ out }) => {
@@ -48,10 +44,10 @@ const FORMAT_BY_EXTENSION: Readonly<Record<string, Format>> = {
 
 const FORMATS: Readonly<Record<Format, (chart: Chart) => Promise<string>>> = {
   json: async (chart) => `${JSON.stringify(chart, undefined, 2)}\n`,
-  mermaid: async (chart) => (await import('../../../library/charts/mermaid.ts')).mermaidOf(chart),
+  mermaid: async (chart) => (await import('../../charts/mermaid.ts')).mermaidOf(chart),
   svg: async (chart) => {
-    const { pictureOf } = await import('../../../library/charts/layout/layout.ts');
-    const { svgOf } = await import('../../../library/charts/svg.ts');
+    const { pictureOf } = await import('../../charts/layout/layout.ts');
+    const { svgOf } = await import('../../charts/svg.ts');
     return svgOf(chart, pictureOf(chart));
   },
 };
@@ -82,7 +78,7 @@ async function withRecords(
 ): Promise<Chart> {
   const model = await modelIn(options);
   if (!model && !looksLikePath(args['machine'] ?? '')) return chartOf(machine);
-  const { savedRelease } = await import('../../../library/testing/releases/saved-records.ts');
+  const { savedRelease } = await import('../../testing/releases/saved-records.ts');
   return savedRelease(machine, { model, version: text(options['resumeVersion']) });
 }
 
@@ -100,10 +96,10 @@ function formatOf({ options, out }: Invocation, path: string | undefined): Forma
 
 /** Reports how a new release of a machine affects the actors stored by the old release. */
 export const check: Run = async ({ args, options, out }) => {
-  const { checkRelease } = await import('../../../library/testing/releases/check-release.ts');
-  const { readChart } = await import('../../../library/testing/releases/read-chart.ts');
-  const { isControlledByOtherUser } = await import('../../act-as-owner.ts');
-  const { copyJournal } = await import('../../journal-file.ts');
+  const { checkRelease } = await import('../../testing/releases/check-release.ts');
+  const { readChart } = await import('../../testing/releases/read-chart.ts');
+  const { isControlledByOtherUser } = await import('../journal/act-as-owner.ts');
+  const { copyJournal } = await import('../journal/journal-file.ts');
   const file = args['old'] ?? '';
   const [migrate, journal, schema] = ['migrate', 'journal', 'schema'].map((name) =>
     text(options[name]),

@@ -1,9 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { CodedError } from '../../../../machines/kernel/coded-error.ts';
-import { asCoded } from '../../../../runtime/deploy/errors.ts';
-import { runScript } from '../../../support/script.ts';
+import { CodedError } from '../../../../../machines/kernel/coded-error.ts';
+import { asCoded } from '../../../../../runtime/deploy/errors.ts';
+import { runScript } from '../../../../support/script.ts';
 
-const OUTPUT = new URL('../../../../runtime/cli/output/output.ts', import.meta.url).href;
+const OUTPUT = new URL('../../../../../runtime/library/commands/output/output.ts', import.meta.url)
+  .href;
 const CONTROL = '\u001B]0;title\u0007\u009B2J';
 const ESCAPED = String.raw`\u001b]0;title\u0007\u009b2J`;
 

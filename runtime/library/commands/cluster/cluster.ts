@@ -2,16 +2,16 @@
 import { dirname } from 'node:path';
 import { once } from '../../../../supervisor/keyed/loop.ts';
 import type { ClusterOverview, Journal, KeyedActorView } from '../../../../supervisor/index.ts';
-import { importActors } from '../../../library/storage/postgres/import.postgres.ts';
-import { databaseOf } from '../../../library/storage/journal/journal.sqlite.ts';
-import { storedFormerPaths } from '../../../library/storage/orphans/outline.ts';
+import { importActors } from '../../storage/postgres/import.postgres.ts';
+import { databaseOf } from '../../storage/journal/journal.sqlite.ts';
+import { storedFormerPaths } from '../../storage/orphans/outline.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
-import type { Invocation, Run } from '../../command.ts';
-import { cliError } from '../../errors.ts';
-import { age, duration } from '../../output/format.ts';
-import { table } from '../../output/table.ts';
+import type { Invocation, Run } from '../../../cli/command.ts';
+import { cliError } from '../../../cli/errors.ts';
+import { age, duration } from '../output/format.ts';
+import { table } from '../output/table.ts';
 import { filterOf, listActors } from './actors.ts';
-import { appCaller } from './app-client.ts';
+import { appCaller } from '../../../cli/commands/cluster/app-client.ts';
 import { postgresOf, withCluster, withFile, withStore } from './open-journal.ts';
 
 /** A warning names at most this many actors. */

@@ -1,8 +1,8 @@
 /** Formats values for display. */
-import { byteCount, counted } from '../../../machines/kernel/quantities.ts';
-import type { OutputFailure } from '../../system/log-output.ts';
+import { byteCount, counted } from '../../../../machines/kernel/quantities.ts';
+import type { OutputFailure } from '../../../system/log-output.ts';
 
-export { shortDigest } from '../../../machines/kernel/ids.ts';
+export { shortDigest } from '../../../../machines/kernel/ids.ts';
 export { byteCount, counted };
 
 const UNITS: readonly (readonly [string, number])[] = [

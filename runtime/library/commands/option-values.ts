@@ -1,13 +1,13 @@
-import { isRecord } from '../../machines/kernel/json.ts';
+import { isRecord } from '../../../machines/kernel/json.ts';
 import {
   DURATION_EXAMPLES,
   durationMs,
   inUnitOf,
   orWithUnit,
-} from '../../machines/kernel/quantities.ts';
-import type { Origin } from '../../machines/workload/plan.ts';
-import { cliError } from './errors.ts';
-import type { Invocation, OptionValue } from './command.ts';
+} from '../../../machines/kernel/quantities.ts';
+import type { Origin } from '../../../machines/workload/plan.ts';
+import { cliError } from '../../cli/errors.ts';
+import type { Invocation, OptionValue } from '../../cli/command.ts';
 import { duration } from './output/format.ts';
 
 /** The options of `mesh run` that apply only to images, or undefined if none is given. */

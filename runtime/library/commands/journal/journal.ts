@@ -8,16 +8,16 @@ import {
   journalOperations,
   type EditedActor,
   type JournalOperations,
-} from '../../../library/storage/journal/operations.ts';
-import { databaseOf } from '../../../library/storage/journal/journal.sqlite.ts';
-import { storedFormerPaths } from '../../../library/storage/orphans/outline.ts';
-import { actAsOwner, prepareToActAsOwner } from '../../act-as-owner.ts';
-import type { Invocation, Run } from '../../command.ts';
-import { cliError } from '../../errors.ts';
-import { withJournalFile, type Access } from '../../journal-file.ts';
-import { age } from '../../output/format.ts';
-import { table } from '../../output/table.ts';
-import { appCaller } from '../cluster/app-client.ts';
+} from '../../storage/journal/operations.ts';
+import { databaseOf } from '../../storage/journal/journal.sqlite.ts';
+import { storedFormerPaths } from '../../storage/orphans/outline.ts';
+import { actAsOwner, prepareToActAsOwner } from './act-as-owner.ts';
+import type { Invocation, Run } from '../../../cli/command.ts';
+import { cliError } from '../../../cli/errors.ts';
+import { withJournalFile, type Access } from './journal-file.ts';
+import { age } from '../output/format.ts';
+import { table } from '../output/table.ts';
+import { appCaller } from '../../../cli/commands/cluster/app-client.ts';
 
 export const ls: Run = async ({ args, out }) => {
   const rows = await withJournalFile(args['file'] ?? '', 'read', (journal) => {

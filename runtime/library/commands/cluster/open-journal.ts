@@ -7,18 +7,15 @@ import { findActors, overviewOf } from '../../../../supervisor/keyed/records.ts'
 import type { ClusterStore } from '../../../../supervisor/keyed/store.ts';
 import type { Journal } from '../../../../supervisor/index.ts';
 import { systemClock } from '../../../system/clock.system.ts';
-import { requestClient, type ClusterClient } from '../../../library/storage/keyed/file-requests.ts';
-import {
-  postgresJournal,
-  type PostgresJournal,
-} from '../../../library/storage/postgres/postgres-journal.ts';
-import { openPostgresStore } from '../../../library/storage/postgres/store.postgres.ts';
-import { openSqliteStore } from '../../../library/storage/sqlite/store.sqlite.ts';
-import { actAsOwner } from '../../act-as-owner.ts';
-import type { Invocation } from '../../command.ts';
-import { cliError } from '../../errors.ts';
-import { withJournalFile, type Access } from '../../journal-file.ts';
-import { appClient } from './app-client.ts';
+import { requestClient, type ClusterClient } from '../../storage/keyed/file-requests.ts';
+import { postgresJournal, type PostgresJournal } from '../../storage/postgres/postgres-journal.ts';
+import { openPostgresStore } from '../../storage/postgres/store.postgres.ts';
+import { openSqliteStore } from '../../storage/sqlite/store.sqlite.ts';
+import { actAsOwner } from '../journal/act-as-owner.ts';
+import type { Invocation } from '../../../cli/command.ts';
+import { cliError } from '../../../cli/errors.ts';
+import { withJournalFile, type Access } from '../journal/journal-file.ts';
+import { appClient } from '../../../cli/commands/cluster/app-client.ts';
 
 const CONNECTION_STRING = /^(?:jdbc:)?postgres(?:ql)?:|^[^/]*\bpassword\s*=/i;
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { table } from '../../../../runtime/cli/output/table.ts';
+import { table } from '../../../../../runtime/library/commands/output/table.ts';
 
 describe('table', () => {
   it('aligns columns despite colour codes, and prints each row on one line', () => {

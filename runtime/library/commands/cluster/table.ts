@@ -1,5 +1,5 @@
 /** The commands for keyed actors. */
-import type { CommandSpec, OptionSpec } from '../../command.ts';
+import type { CommandSpec, OptionSpec } from '../../../cli/command.ts';
 
 const JOURNAL = {
   name: '[journal]',

@@ -8,20 +8,20 @@ import {
   looksLikePath,
   modelOf,
 } from '../../../built-in-machines/catalog.ts';
-import { chartOf } from '../../../library/charts/chart.ts';
-import { writeCoverage, writeText } from '../../../library/charts/coverage.ts';
-import { chartError } from '../../../library/charts/errors.ts';
-import { lcovOf } from '../../../library/charts/lcov.ts';
-import { checkFile, snapshotMode } from '../../../library/testing/behaviour/check-file.ts';
-import type { AnyModel } from '../../../library/testing/model-paths.ts';
-import type { SnapshotOptions } from '../../../library/testing/model.types.ts';
-import { withOpenGuards, type Findings } from '../../../library/testing/search/search-machine.ts';
-import { testModels, type MachineTest } from '../../../library/testing/test-machine.ts';
+import { chartOf } from '../../charts/chart.ts';
+import { writeCoverage, writeText } from '../../charts/coverage.ts';
+import { chartError } from '../../charts/errors.ts';
+import { lcovOf } from '../../charts/lcov.ts';
+import { checkFile, snapshotMode } from '../../testing/behaviour/check-file.ts';
+import type { AnyModel } from '../../testing/model-paths.ts';
+import type { SnapshotOptions } from '../../testing/model.types.ts';
+import { withOpenGuards, type Findings } from '../../testing/search/search-machine.ts';
+import { testModels, type MachineTest } from '../../testing/test-machine.ts';
 import { homePaths } from '../../../system/home.ts';
-import type { Invocation, Run } from '../../command.ts';
-import { cliError } from '../../errors.ts';
-import { count, text } from '../../option-values.ts';
-import { table } from '../../output/table.ts';
+import type { Invocation, Run } from '../../../cli/command.ts';
+import { cliError } from '../../../cli/errors.ts';
+import { count, text } from '../option-values.ts';
+import { table } from '../output/table.ts';
 
 /** Explores a machine's whole state graph without running its effects. */
 export const run: Run = async (invocation) => {

@@ -1,5 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { age, byteCount, counted, duration } from '../../../../runtime/cli/output/format.ts';
+import {
+  age,
+  byteCount,
+  counted,
+  duration,
+} from '../../../../../runtime/library/commands/output/format.ts';
 
 describe('duration', () => {
   it.each([

@@ -2,8 +2,8 @@
 import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import type { CallView, LoggedEvent } from '../../../../supervisor/index.ts';
 import { BATCH_MAX, SHOWN_MAX } from '../../../../supervisor/keyed/store.ts';
-import type { ClusterClient } from '../../../library/storage/keyed/file-requests.ts';
-import { counted, duration } from '../../output/format.ts';
+import type { ClusterClient } from '../../storage/keyed/file-requests.ts';
+import { counted, duration } from '../output/format.ts';
 
 /** The search for the last change of state reads at most this many entries. */
 const SEARCHED_MAX = 20_000;
