@@ -14,7 +14,7 @@ import type { MeshParts } from './compose.ts';
 import { meshData, type MeshData } from './data/mesh-data.ts';
 import { Jobs } from './jobs/jobs.ts';
 import { Alerts } from './alerts/alerts.ts';
-import type { Dashboard } from './dashboard/dashboard.ts';
+import type { Dashboard } from './login/dashboard.ts';
 import { Measurements } from './usage/measurements.ts';
 
 export interface Features {

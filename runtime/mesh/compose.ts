@@ -86,7 +86,7 @@ import { lastFailedRun } from './jobs/job-history.ts';
 import { Packages } from './apps/packages.ts';
 import { deferrable, type DeferrableFiles } from './apps/deferrable-files.ts';
 import { withdrawable } from './apps/withdrawals.ts';
-import { appAt, publishDashboard } from './dashboard/dashboard-host.ts';
+import { appAt, publishDashboard } from './login/dashboard-host.ts';
 import { Services } from './services/services.ts';
 import { watchTreeHealth } from './telemetry/tree-health.ts';
 import { meshTree } from './tree.ts';

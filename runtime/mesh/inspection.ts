@@ -11,8 +11,8 @@ import type { MeshOptions, MeshParts } from './compose.ts';
 import type { MeshControl } from './control/mesh-control.ts';
 import { sendElsewhere } from './server-api/server-control.ts';
 import { ServerInspectors } from './server-api/server-inspectors.ts';
-import type { PageControl } from './dashboard/dashboard-control.ts';
-import { openDashboard, type Dashboard } from './dashboard/dashboard.ts';
+import type { PageControl } from './login/dashboard-control.ts';
+import { openDashboard, type Dashboard } from './login/dashboard.ts';
 
 export type InspectionControl = Pick<MeshControl, 'inspect' | 'record' | 'send'> & PageControl;
 

@@ -2,7 +2,7 @@
 import { MACHINES } from '../built-in-machines/catalog.ts';
 import { gossipOf } from '../dashboard/views/gossip-source.ts';
 import type { AppManifest, MeshSource } from '../dashboard/views/mesh-source.types.ts';
-import type { JobLine, ServerList, ProblemLine } from '../library/inspector/ui/views.types.ts';
+import type { JobLine, ServerList, ProblemLine } from '../dashboard/ui/views.types.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import type { Origin } from '../../machines/workload/plan.ts';
 import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/placeholders.ts';

@@ -1,6 +1,6 @@
 /** Fetches and formats the disk usage of apps. */
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import type { AppDisk } from '../../library/inspector/ui/views.types.ts';
+import type { AppDisk } from '../../dashboard/ui/views.types.ts';
 import type { ControlClient } from '../../mesh/control/client.ts';
 import { byteCount, counted } from '../../library/commands/output/format.ts';
 

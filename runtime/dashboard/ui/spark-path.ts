@@ -1,5 +1,5 @@
 /** Computes the SVG paths of a sparkline and the area below it. */
-import type { Series } from '../../library/inspector/ui/views.types.ts';
+import type { Series } from './views.types.ts';
 
 /** The time span of every live chart. */
 export const CHART_MS = 30 * 60_000;

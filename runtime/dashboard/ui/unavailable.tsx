@@ -1,4 +1,4 @@
-import type { Availability, MeshView } from '../../library/inspector/ui/views.types.ts';
+import type { Availability, MeshView } from './views.types.ts';
 import { isLive, recording } from '../../library/inspector/ui/store.ts';
 import { Empty, Hint } from '../../library/inspector/ui/parts/panel.tsx';
 

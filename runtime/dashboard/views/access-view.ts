@@ -7,7 +7,7 @@ import { appIdentity } from '../../coordinator/app-identity.ts';
 import type { CoordinatorView, PolicyEntry } from '../../coordinator/coordinator-view.ts';
 import { addressText } from '../../edge/listen-address.ts';
 import type { AppStatus, CertificateView } from '../../workload/mesh-status.ts';
-import type { AccessLine } from '../../library/inspector/ui/views.types.ts';
+import type { AccessLine } from '../ui/views.types.ts';
 
 /** The most apps to list. */
 export const ACCESS_APPS_MAX = 100;

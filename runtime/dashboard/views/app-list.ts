@@ -1,7 +1,7 @@
 /** Keeps the app list of an open dashboard current, at a cost that depends on what changes. */
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { AppStatus, MeshInfo } from '../../workload/mesh-status.ts';
-import type { WorkloadLine, WorkloadsView } from '../../library/inspector/ui/views.types.ts';
+import type { WorkloadLine, WorkloadsView } from '../ui/views.types.ts';
 import type { AppChanges, MeshSource } from './mesh-source.types.ts';
 import { APPS_MAX, workloadLine, workloadsView } from './workloads-view.ts';
 

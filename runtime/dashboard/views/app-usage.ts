@@ -4,7 +4,7 @@
  */
 import type { AppCountersSnapshot } from '../../edge/telemetry.ts';
 import type { GroupUsage } from '../../workload/process/usage.ts';
-import type { UsageLine } from '../../library/inspector/ui/views.types.ts';
+import type { UsageLine } from '../ui/views.types.ts';
 
 /** One sample of an app's counters. */
 export interface AppSample {

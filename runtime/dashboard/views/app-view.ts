@@ -2,12 +2,7 @@ import { withoutPasswords } from '../../../machines/kernel/secrets.ts';
 import type { InstanceEvent } from '../../workload/instance-events.ts';
 import type { AppLogLine } from '../../workload/logs/app-log.ts';
 import { isSecretName } from '../../library/inspector/recorder/redact.ts';
-import type {
-  AppView,
-  LogEntry,
-  RestartLine,
-  VariableLine,
-} from '../../library/inspector/ui/views.types.ts';
+import type { AppView, LogEntry, RestartLine, VariableLine } from '../ui/views.types.ts';
 import type { MeshSource } from './mesh-source.types.ts';
 import { exitsOf, phraseOf, workloadLine } from './workloads-view.ts';
 

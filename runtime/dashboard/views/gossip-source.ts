@@ -5,7 +5,7 @@ import {
   type PeerView,
   type RelayRow,
 } from '../../gossip/message-view.ts';
-import type { PeerLine } from '../../library/inspector/ui/views.types.ts';
+import type { PeerLine } from '../ui/views.types.ts';
 import type { MeshSource } from './mesh-source.types.ts';
 
 /** How many of the newest messages to read. */

@@ -19,7 +19,7 @@ import type {
   Trend,
   ProblemLine,
   UsageLine,
-} from '../../library/inspector/ui/views.types.ts';
+} from '../ui/views.types.ts';
 
 /** The fields of an app's manifest that the dashboard uses. */
 export interface AppManifest {

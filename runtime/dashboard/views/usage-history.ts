@@ -1,5 +1,5 @@
 /** Keeps 30 minutes of each app's usage, sampled every ten seconds. */
-import type { Series, Trend, UsageLine } from '../../library/inspector/ui/views.types.ts';
+import type { Series, Trend, UsageLine } from '../ui/views.types.ts';
 
 /** The sampling interval. */
 export const SAMPLE_MS = 10_000;

@@ -5,12 +5,7 @@ import { systemClock } from '../../system/clock.system.ts';
 import type { AppLogLine } from '../../workload/logs/app-log.ts';
 import type { Chart } from '../../library/charts/chart.ts';
 import { chartHash, countsOf, coverageIn, coverageOf } from '../../library/charts/coverage.ts';
-import type {
-  Availability,
-  ViewName,
-  Views,
-  CoverageView,
-} from '../../library/inspector/ui/views.types.ts';
+import type { Availability, ViewName, Views, CoverageView } from '../ui/views.types.ts';
 import { AppList } from './app-list.ts';
 import { appView } from './app-view.ts';
 import { meshView, messagesView } from './mesh-view.ts';

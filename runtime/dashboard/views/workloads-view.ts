@@ -12,7 +12,7 @@ import type {
   Trend,
   WorkloadLine,
   WorkloadsView,
-} from '../../library/inspector/ui/views.types.ts';
+} from '../ui/views.types.ts';
 import type { MeshSource, MeshUsage } from './mesh-source.types.ts';
 import { byMinute, roundedUsage } from './usage-history.ts';
 

@@ -48,7 +48,7 @@ import { release } from '../jobs/one-offs.ts';
 import { authorizeChange, type NextVersion } from './authorize-change.ts';
 import { refuseOpening } from './gate-guard.ts';
 import { pruneVersions } from './orphans.ts';
-import { refuseDashboardHost } from '../dashboard/dashboard-host.ts';
+import { refuseDashboardHost } from '../login/dashboard-host.ts';
 import { packageOfProcess, processesFor, processesOf, tiesFor, twinOf } from './processes.ts';
 
 /**

@@ -36,7 +36,7 @@ import type { DataControl } from '../data/data-control.ts';
 import type { MachineView } from '../servers/servers.ts';
 import type { ServerConfiguration } from '../servers/shared-configuration.ts';
 import type { NoticeControl } from '../alerts/alert-control.ts';
-import type { PageControl } from '../dashboard/dashboard-control.ts';
+import type { PageControl } from '../login/dashboard-control.ts';
 import type { UsageControl } from '../usage/usage-control.ts';
 
 export interface RunRequest {

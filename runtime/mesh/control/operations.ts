@@ -10,7 +10,7 @@ import { ACTORS_OPERATIONS } from '../actors/actors-control.ts';
 import { CERTIFICATE_OPERATIONS } from '../certificates/certificate-operations.ts';
 import { DATA_OPERATIONS } from '../data/data-control.ts';
 import { ALERT_OPERATIONS } from '../alerts/alert-control.ts';
-import { DASHBOARD_OPERATIONS } from '../dashboard/dashboard-control.ts';
+import { DASHBOARD_OPERATIONS } from '../login/dashboard-control.ts';
 import { USAGE_OPERATIONS } from '../usage/usage-control.ts';
 import type { MeshControl } from './mesh-control.ts';
 

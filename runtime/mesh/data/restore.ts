@@ -21,7 +21,7 @@ import { createSecrets } from '../../workload/secrets.fs.ts';
 import { loginsPath, readUsers } from '../access/users.ts';
 import { connectControl } from '../control/client.ts';
 import type { UpgradeRequest } from '../control/mesh-control.ts';
-import { Logins } from '../dashboard/logins.ts';
+import { Logins } from '../login/logins.ts';
 import { FORMATS, SPARSE_FORMAT, finishRestore, meshIdOf, restoredIn } from './backup-format.ts';
 import { readBackupSettings, writeBackupSettings, type TargetAccess } from './backup-settings.ts';
 import { Restic, formatTarget, type Backup, type OnWritten } from './restic.ts';

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { dataNameOf } from '../../../machines/workload/related-apps.ts';
-import type { AppDisk, VersionDisk } from '../../library/inspector/ui/views.types.ts';
+import type { AppDisk, VersionDisk } from '../../dashboard/ui/views.types.ts';
 import { instanceFolder } from '../../system/home.ts';
 import { permissionsOn, toolIn } from '../../workload/data/app-permissions.ts';
 import { partsOf } from '../../workload/logs/log-rotation.ts';

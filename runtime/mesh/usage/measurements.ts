@@ -2,12 +2,7 @@
 import { statfs } from 'node:fs/promises';
 import { freemem, hostname, totalmem, uptime } from 'node:os';
 import type { Plan } from '../../../machines/workload/plan.ts';
-import type {
-  AppDisk,
-  ServerLoad,
-  Trend,
-  UsageLine,
-} from '../../library/inspector/ui/views.types.ts';
+import type { AppDisk, ServerLoad, Trend, UsageLine } from '../../dashboard/ui/views.types.ts';
 import { AppUsage, type AppSample } from '../../dashboard/views/app-usage.ts';
 import type { ServerState, MeshUsage } from '../../dashboard/views/mesh-source.types.ts';
 import {

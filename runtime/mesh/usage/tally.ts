@@ -4,7 +4,7 @@
  */
 import { crc32 } from 'node:zlib';
 import { AppCounters, type AppCountersSnapshot } from '../../edge/telemetry.ts';
-import type { Period } from '../../library/inspector/ui/views.types.ts';
+import type { Period } from '../../dashboard/ui/views.types.ts';
 import { percentileOf } from '../../dashboard/views/app-usage.ts';
 
 const NO_COUNTS = {

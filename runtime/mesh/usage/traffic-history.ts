@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import type { AppCountersSnapshot } from '../../edge/telemetry.ts';
-import type { Traffic, UsageLine } from '../../library/inspector/ui/views.types.ts';
+import type { Traffic, UsageLine } from '../../dashboard/ui/views.types.ts';
 import { SAMPLE_MS } from '../../dashboard/views/usage-history.ts';
 import type { MeshParts } from '../compose.ts';
 import { unknownApp } from '../apps/mesh-view.ts';

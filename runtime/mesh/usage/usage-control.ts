@@ -1,5 +1,5 @@
 /** The control API for disk usage and traffic history. */
-import type { AppDisk, Traffic } from '../../library/inspector/ui/views.types.ts';
+import type { AppDisk, Traffic } from '../../dashboard/ui/views.types.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import type { OperationsOf } from '../../system/socket/operation.ts';
 

@@ -200,7 +200,7 @@ const OWN_TIMERS: Readonly<Record<string, string>> = {
   'servers/server-links.ts':
     'socket timeouts and reconnects, which outlive the tree in a hand-over',
   'servers/server-listener.ts': 'the timeout of one handshake',
-  'dashboard/dashboard-auth.ts': 'runs in the thread of a supervised child',
+  'login/dashboard-auth.ts': 'runs in the thread of a supervised child',
 };
 
 const noOwnTimers: Rule = {

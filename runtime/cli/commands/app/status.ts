@@ -2,7 +2,7 @@ import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts
 import type { SlotReport } from '../../../../machines/workload/plan.ts';
 import type { EdgeFailure } from '../../../edge/telemetry.ts';
 import type { HostCertificate } from '../../../edge/tls/acme.ts';
-import type { AppDisk } from '../../../library/inspector/ui/views.types.ts';
+import type { AppDisk } from '../../../dashboard/ui/views.types.ts';
 import type { ActorsProblem } from '../../../mesh/actors/actors-control.ts';
 import { connectControl, type ControlClient } from '../../../mesh/control/client.ts';
 import { formatLastGood } from '../../../mesh/data/backup-settings.ts';

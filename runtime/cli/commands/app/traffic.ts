@@ -1,4 +1,4 @@
-import type { Period, Traffic } from '../../../library/inspector/ui/views.types.ts';
+import type { Period, Traffic } from '../../../dashboard/ui/views.types.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { RETENTION_MS } from '../../../mesh/usage/usage-control.ts';
 import type { Run } from '../../command.ts';

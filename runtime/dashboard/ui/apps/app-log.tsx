@@ -1,6 +1,6 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { day, timeOfDay } from '../../../library/inspector/ui/names.ts';
-import type { LogEntry } from '../../../library/inspector/ui/views.types.ts';
+import type { LogEntry } from '../views.types.ts';
 import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';
 import { isErrorLine } from './status-reason.tsx';
 

@@ -13,9 +13,9 @@ import type {
   VariableLine,
   WorkloadLine,
   DeploymentLine,
-} from '../../../library/inspector/ui/views.types.ts';
+} from '../views.types.ts';
 import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';
-import type { Severity } from '../../../library/inspector/ui/parts/severity.ts';
+import type { Severity } from '../severity.ts';
 import { Unavailable } from '../unavailable.tsx';
 import { Badge } from '../../../library/inspector/ui/parts/status.tsx';
 import { Panel } from '../../../library/inspector/ui/parts/panel.tsx';

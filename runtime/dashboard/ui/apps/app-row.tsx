@@ -1,13 +1,7 @@
 import { useMemo } from 'preact/hooks';
 import { linkTo, now } from '../../../library/inspector/ui/store.ts';
 import { counted, day, duration, when } from '../../../library/inspector/ui/names.ts';
-import type {
-  FailureLine,
-  JobLine,
-  Series,
-  ServerAgents,
-  WorkloadLine,
-} from '../../../library/inspector/ui/views.types.ts';
+import type { FailureLine, JobLine, Series, ServerAgents, WorkloadLine } from '../views.types.ts';
 import { useInView } from '../in-view.ts';
 import { Badge } from '../../../library/inspector/ui/parts/status.tsx';
 import { APP_STATES, isFailing, servedBefore, versionOf } from './app-labels.ts';

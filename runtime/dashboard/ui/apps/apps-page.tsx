@@ -2,12 +2,7 @@ import { useRef, useState } from 'preact/hooks';
 import { linkTo, now, route, seesAll, views } from '../../../library/inspector/ui/store.ts';
 import { figure, when } from '../../../library/inspector/ui/names.ts';
 import { axisMax, CHART_MS, positionOf } from '../spark-path.ts';
-import type {
-  Series,
-  ServerAgents,
-  WorkloadLine,
-  WorkloadsView,
-} from '../../../library/inspector/ui/views.types.ts';
+import type { Series, ServerAgents, WorkloadLine, WorkloadsView } from '../views.types.ts';
 import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';
 import { Unavailable } from '../unavailable.tsx';
 import { isFailing, versionOf } from './app-labels.ts';

@@ -8,7 +8,7 @@ import {
   seesAll,
   type LastChange,
 } from '../../../library/inspector/ui/store.ts';
-import type { DeploymentLine, WorkloadLine } from '../../../library/inspector/ui/views.types.ts';
+import type { DeploymentLine, WorkloadLine } from '../views.types.ts';
 import { Icon, type IconName } from '../../../library/inspector/ui/parts/icon.tsx';
 import { rollbackTarget, versionOf, versionsBefore } from './app-labels.ts';
 

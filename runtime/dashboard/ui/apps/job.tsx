@@ -10,7 +10,7 @@ import {
   when,
 } from '../../../library/inspector/ui/names.ts';
 import { mayChangeApps, now } from '../../../library/inspector/ui/store.ts';
-import type { JobLine, WorkloadLine } from '../../../library/inspector/ui/views.types.ts';
+import type { JobLine, WorkloadLine } from '../views.types.ts';
 import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';
 import { Panel, Table } from '../../../library/inspector/ui/parts/panel.tsx';
 import { Badge } from '../../../library/inspector/ui/parts/status.tsx';

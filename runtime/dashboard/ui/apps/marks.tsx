@@ -1,8 +1,4 @@
-import type {
-  InstanceLine,
-  WorkloadLine,
-  Series,
-} from '../../../library/inspector/ui/views.types.ts';
+import type { InstanceLine, WorkloadLine, Series } from '../views.types.ts';
 import { figure } from '../../../library/inspector/ui/names.ts';
 import { sparkPaths, type SparkBox } from '../spark-path.ts';
 import { ticksOf } from '../time-axis.ts';

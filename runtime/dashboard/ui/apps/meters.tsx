@@ -4,12 +4,7 @@ import { loadTraffic } from '../../../library/inspector/ui/api.ts';
 import { counted, day } from '../../../library/inspector/ui/names.ts';
 import { axisMax, CHART_MS, perMinute } from '../spark-path.ts';
 import { isLive, now } from '../../../library/inspector/ui/store.ts';
-import type {
-  AppView,
-  Period,
-  Series,
-  Traffic,
-} from '../../../library/inspector/ui/views.types.ts';
+import type { AppView, Period, Series, Traffic } from '../views.types.ts';
 import { versionOf } from './app-labels.ts';
 import { Bars, Memory, Spark, Ticks, Value, YAxis } from './marks.tsx';
 

@@ -1,6 +1,6 @@
 import { linkTo, now } from '../../../library/inspector/ui/store.ts';
 import { counted, duration } from '../../../library/inspector/ui/names.ts';
-import type { WorkloadLine } from '../../../library/inspector/ui/views.types.ts';
+import type { WorkloadLine } from '../views.types.ts';
 import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';
 import { sentence, servedBefore, versionOf } from './app-labels.ts';
 import { RollBack } from './changes.tsx';

@@ -6,7 +6,7 @@ import { FeedPage } from './feed-page.tsx';
 import { start } from './live.ts';
 // Vite bundles the stylesheets into one file.
 import '../../../library/inspector/ui/style/base.css';
-import '../../../library/inspector/ui/style/posts.css';
+import '../style/posts.css';
 import './feed.css';
 
 followTheme();

@@ -2,14 +2,14 @@ import type { CertificateView } from '../../../workload/instance-view.types.ts';
 import type { CoordinatorView } from '../../../coordinator/coordinator-view.ts';
 import { now, linkTo } from '../../../library/inspector/ui/store.ts';
 import { ago, day, duration, shortDigest } from '../../../library/inspector/ui/names.ts';
-import type { PeerLine } from '../../../library/inspector/ui/views.types.ts';
+import type { PeerLine } from '../views.types.ts';
 import {
   isNearEnd,
   peerSeverity,
   relaySeverity,
   STATE_SEVERITIES,
   type Severity,
-} from '../../../library/inspector/ui/parts/severity.ts';
+} from '../severity.ts';
 import { Figure, Panel, Table } from '../../../library/inspector/ui/parts/panel.tsx';
 import { Badge } from '../../../library/inspector/ui/parts/status.tsx';
 import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';

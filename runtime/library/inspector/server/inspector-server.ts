@@ -12,7 +12,7 @@ import type { WebSocket } from 'ws';
 import { CodedError } from '../../../../machines/kernel/coded-error.ts';
 import { createApp } from './app.ts';
 import { type Authenticator } from './authenticator.ts';
-import { RemoteInspectors } from './remote-inspectors.ts';
+import { RemoteInspectors } from '../../../dashboard/server/remote-inspectors.ts';
 import type { Head, InspectorRequest, ServerOptions, ToMain, ToServer } from './link.types.ts';
 import { PendingRequests } from './replies.ts';
 import { Recordings, ReplayViewer } from './recordings.ts';

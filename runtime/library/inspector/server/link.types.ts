@@ -3,7 +3,7 @@
  * running older release starts the new thread, so types and keys must not change.
  */
 import type { ErrorJson } from '../../../../machines/kernel/coded-error.ts';
-import type { ClusterPage, KeyedCommand, ViewName } from '../ui/views.types.ts';
+import type { ClusterPage, KeyedCommand, ViewName } from '../../../dashboard/ui/views.types.ts';
 import type { Json, ServerMessage } from '../ui/wire.types.ts';
 import type { Delta } from '../recorder/recorder.ts';
 

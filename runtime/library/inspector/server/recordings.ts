@@ -5,7 +5,7 @@ import { inspectError } from '../errors.ts';
 import { RECORDING_BYTES_MAX } from '../recording/bounds.ts';
 import { readRecording } from '../recording/read-recording.ts';
 import { Replay, type Moment } from '../recording/replay.ts';
-import type { OpenedRecording, ViewName } from '../ui/views.types.ts';
+import type { OpenedRecording, ViewName } from '../../../dashboard/ui/views.types.ts';
 import type { ServerMessage } from '../ui/wire.types.ts';
 import { clientMessage } from './viewers.ts';
 import { refuseFrame, write } from './websocket-router.ts';

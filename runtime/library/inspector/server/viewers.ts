@@ -3,9 +3,15 @@ import type { RawData, WebSocket } from 'ws';
 import { z } from 'zod';
 import { isShallow, jsonIn } from '../../../../machines/kernel/json.ts';
 import type { Delta } from '../recorder/recorder.ts';
-import { changesBetween } from '../ui/app-changes.ts';
+import { changesBetween } from '../../../dashboard/ui/app-changes.ts';
 import { appOfSlot } from '../ui/tree-rows.ts';
-import type { ViewName, AppView, Views, WorkloadLine, WorkloadsView } from '../ui/views.types.ts';
+import type {
+  ViewName,
+  AppView,
+  Views,
+  WorkloadLine,
+  WorkloadsView,
+} from '../../../dashboard/ui/views.types.ts';
 import type { ClientMessage, ServerMessage } from '../ui/wire.types.ts';
 import type { AuthenticatedUser } from './user.ts';
 import type { Head, ToMain } from './link.types.ts';

@@ -19,7 +19,7 @@ import type {
   ServerList,
   OpenedRecording,
   Traffic,
-} from './views.types.ts';
+} from '../../../dashboard/ui/views.types.ts';
 import type { MachineRow } from './wire.types.ts';
 
 /** Returns the query string that selects a recording or another server. */

@@ -1,6 +1,6 @@
 /** The WebSocket stream from the inspector server. It reconnects automatically. */
 import { batch, effect, signal } from '@preact/signals';
-import { withChanges } from './app-changes.ts';
+import { withChanges } from '../../../dashboard/ui/app-changes.ts';
 import {
   loadChart,
   loadCluster,
@@ -43,9 +43,9 @@ import {
   whyAbsent,
 } from './store.ts';
 import { ACTOR_PAGES, routeOf, type PageName } from './route.ts';
-import { hasLogins } from './login.ts';
+import { hasLogins } from '../../../dashboard/ui/login/login.ts';
 import { followsRestarts, isAccepted, openSocket, run, session } from './session.ts';
-import type { ViewName } from './views.types.ts';
+import type { ViewName } from '../../../dashboard/ui/views.types.ts';
 import type { ClientMessage, Json, ServerMessage } from './wire.types.ts';
 
 /** The most log rows kept in the browser. The server has the same limit. */

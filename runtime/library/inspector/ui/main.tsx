@@ -16,9 +16,9 @@ import './style/chart.css';
 import './style/log.css';
 import './style/flows.css';
 import './style/pages.css';
-import './style/posts.css';
-import './style/apps.css';
-import './style/team.css';
+import '../../../dashboard/ui/style/posts.css';
+import '../../../dashboard/ui/style/apps.css';
+import '../../../dashboard/ui/style/team.css';
 import './style/stepper.css';
 
 const isStepper = document.querySelector('meta[name=mesh-stepper]') !== null;

@@ -4,7 +4,12 @@
  * links can open in a new tab.
  */
 import { effect, signal } from '@preact/signals';
-import { account, findAccount, hasLogins, refreshAccount } from './login.ts';
+import {
+  account,
+  findAccount,
+  hasLogins,
+  refreshAccount,
+} from '../../../dashboard/ui/login/login.ts';
 import { FOLLOW_KEY_HEADER, LIVE_PROTOCOL, RUN_HEADER, protocolsOf } from './session-protocols.ts';
 
 const KEY = 'mesh-session';

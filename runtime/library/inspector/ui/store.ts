@@ -27,7 +27,7 @@ import type {
   ServerList,
   RecordingInfo,
   Views,
-} from './views.types.ts';
+} from '../../../dashboard/ui/views.types.ts';
 import type { ActorDetails, ActorRow, LogRow, MachineRow } from './wire.types.ts';
 
 export interface DrawnChart {

@@ -1,7 +1,7 @@
 /** The JSON types exchanged between the inspector's UI and its server. */
-import type { AppChanges } from './app-changes.ts';
+import type { AppChanges } from '../../../dashboard/ui/app-changes.ts';
 import type { KeyedActorView } from '../../../../supervisor/keyed/keyed.types.ts';
-import type { RecordingInfo, ViewName, Views } from './views.types.ts';
+import type { RecordingInfo, ViewName, Views } from '../../../dashboard/ui/views.types.ts';
 
 export type Json =
   | null

@@ -6,7 +6,11 @@ import { chartOf } from '../../charts/chart.ts';
 import { inspectError } from '../errors.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
 import type { InspectorRequest } from '../server/link.types.ts';
-import type { CommandPreview, KeyedCommand, StoredActorView } from '../ui/views.types.ts';
+import type {
+  CommandPreview,
+  KeyedCommand,
+  StoredActorView,
+} from '../../../dashboard/ui/views.types.ts';
 import { activeIn, lineOf, redacted } from './cluster-view.ts';
 import { masked, unmasked } from './masked-snapshot.ts';
 import type { MeshSource } from '../../../dashboard/views/mesh-source.types.ts';

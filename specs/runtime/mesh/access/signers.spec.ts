@@ -4,7 +4,7 @@ import { rm, set } from '../../../../runtime/cli/commands/access/access.ts';
 import { changeUsers, readUsers } from '../../../../runtime/mesh/access/users.ts';
 import { assertUnchanged } from '../../../../runtime/mesh/access/revocation.ts';
 import { trustSigner } from '../../../../runtime/mesh/access/signers.ts';
-import { Logins } from '../../../../runtime/mesh/dashboard/logins.ts';
+import { Logins } from '../../../../runtime/mesh/login/logins.ts';
 import { homePaths } from '../../../../runtime/system/home.ts';
 import { createTrustStore } from '../../../../runtime/workload/spore/trust.fs.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';

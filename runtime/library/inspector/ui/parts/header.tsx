@@ -17,8 +17,8 @@ import {
   title,
 } from '../store.ts';
 import { ACTOR_PAGES, SERVER_PAGES, type PageName } from '../route.ts';
-import { hasLogins } from '../login.ts';
-import { Account } from './account.tsx';
+import { hasLogins } from '../../../../dashboard/ui/login/login.ts';
+import { Account } from '../../../../dashboard/ui/login/account.tsx';
 import { Icon, IconButton, Mark } from './icon.tsx';
 import { switchTheme } from './theme.ts';
 

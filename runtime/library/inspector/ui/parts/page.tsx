@@ -1,11 +1,11 @@
 import type { ComponentChild } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { FlowsPage } from '../flows/flows-page.tsx';
-import { hasLogins } from '../login.ts';
+import { hasLogins } from '../../../../dashboard/ui/login/login.ts';
 import { lastSeenMs, isHelpOpen, isLive, serverList, toast, route, title } from '../store.ts';
 import { timeOfDay } from '../names.ts';
 import type { PageName } from '../route.ts';
-import { PasskeyOffer } from './account.tsx';
+import { PasskeyOffer } from '../../../../dashboard/ui/login/account.tsx';
 import { ActorView } from './actor-view.tsx';
 import { EventLog } from './event-log.tsx';
 import { Header } from './header.tsx';

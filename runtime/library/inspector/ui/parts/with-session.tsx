@@ -1,6 +1,11 @@
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { hasLogins, canUsePasskeys, logInByPasskey, loginFault } from '../login.ts';
+import {
+  hasLogins,
+  canUsePasskeys,
+  logInByPasskey,
+  loginFault,
+} from '../../../../dashboard/ui/login/login.ts';
 import { session } from '../session.ts';
 import { Empty } from './panel.tsx';
 import { Icon, Mark } from './icon.tsx';

@@ -2,7 +2,7 @@ import { mkdirSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { changeUsers, loginsPath } from '../../../../../runtime/mesh/access/users.ts';
 import { findBackup, restoreMesh } from '../../../../../runtime/mesh/data/restore.ts';
-import { Logins } from '../../../../../runtime/mesh/dashboard/logins.ts';
+import { Logins } from '../../../../../runtime/mesh/login/logins.ts';
 import { meshWorld } from '../../../../support/mesh/world.ts';
 import { needs } from '../../../../support/needs.ts';
 

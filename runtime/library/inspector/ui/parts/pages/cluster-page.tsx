@@ -3,7 +3,7 @@ import { loadCluster } from '../../api.ts';
 import { clusterActor, clusterApp, linkToStored } from '../../cluster-scope.ts';
 import { ago, counted, due, duration, figure } from '../../names.ts';
 import { cluster, clusterPage, go, now, route } from '../../store.ts';
-import type { ClusterView } from '../../views.types.ts';
+import type { ClusterView } from '../../../../../dashboard/ui/views.types.ts';
 import { Crumbs, StoredChart } from '../../../../../dashboard/ui/apps/app-actors.tsx';
 import { Icon } from '../icon.tsx';
 import { Empty, Hint, Panel, Table } from '../panel.tsx';

@@ -3,7 +3,7 @@ import {
   peerSeverity,
   relaySeverity,
   isNearEnd,
-} from '../../../../../../runtime/library/inspector/ui/parts/severity.ts';
+} from '../../../../runtime/dashboard/ui/severity.ts';
 
 describe('peerSeverity', () => {
   it.each([

@@ -1,4 +1,4 @@
-import type { GuardStatus } from '../../../../../machines/coordinator/stateguard.machine.ts';
+import type { GuardStatus } from '../../../machines/coordinator/stateguard.machine.ts';
 
 /** A status category, which determines the colour and the icon. */
 export type Severity = 'good' | 'bad' | 'busy' | 'idle' | 'next' | 'time';

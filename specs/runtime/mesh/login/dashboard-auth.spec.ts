@@ -3,8 +3,8 @@ import { describe, expect, it, beforeEach } from 'vitest';
 import { createApp } from '../../../../runtime/library/inspector/server/app.ts';
 import { Recordings } from '../../../../runtime/library/inspector/server/recordings.ts';
 import { Rows } from '../../../../runtime/library/inspector/server/rows.ts';
-import { Logins } from '../../../../runtime/mesh/dashboard/logins.ts';
-import { DashboardAuth } from '../../../../runtime/mesh/dashboard/dashboard-auth.ts';
+import { Logins } from '../../../../runtime/mesh/login/logins.ts';
+import { DashboardAuth } from '../../../../runtime/mesh/login/dashboard-auth.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 
 const HOST = 'mesh.example.com';

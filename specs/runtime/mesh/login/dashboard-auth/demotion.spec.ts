@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { Logins } from '../../../../../runtime/mesh/dashboard/logins.ts';
-import { DashboardAuth } from '../../../../../runtime/mesh/dashboard/dashboard-auth.ts';
+import { Logins } from '../../../../../runtime/mesh/login/logins.ts';
+import { DashboardAuth } from '../../../../../runtime/mesh/login/dashboard-auth.ts';
 import { scratch } from '../../../../support/scratch.ts';
 
 describe('DashboardAuth', () => {

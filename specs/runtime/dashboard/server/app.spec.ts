@@ -4,16 +4,16 @@ import { createServer } from 'node:http';
 import { describe, expect, it } from 'vitest';
 import { WebSocket } from 'ws';
 import { createMachine } from 'xstate';
-import { chartOf } from '../../../../../runtime/library/charts/chart.ts';
-import { createApp } from '../../../../../runtime/library/inspector/server/app.ts';
-import { RemoteInspectors } from '../../../../../runtime/library/inspector/server/remote-inspectors.ts';
-import { Recordings } from '../../../../../runtime/library/inspector/server/recordings.ts';
-import { Rows } from '../../../../../runtime/library/inspector/server/rows.ts';
-import { Viewers } from '../../../../../runtime/library/inspector/server/viewers.ts';
-import { WebSocketRouter } from '../../../../../runtime/library/inspector/server/websocket-router.ts';
-import { withChanges } from '../../../../../runtime/library/inspector/ui/app-changes.ts';
-import { LIVE_PROTOCOL } from '../../../../../runtime/library/inspector/ui/session-protocols.ts';
-import { actorRow } from '../ui/actor-row.ts';
+import { chartOf } from '../../../../runtime/library/charts/chart.ts';
+import { createApp } from '../../../../runtime/library/inspector/server/app.ts';
+import { RemoteInspectors } from '../../../../runtime/dashboard/server/remote-inspectors.ts';
+import { Recordings } from '../../../../runtime/library/inspector/server/recordings.ts';
+import { Rows } from '../../../../runtime/library/inspector/server/rows.ts';
+import { Viewers } from '../../../../runtime/library/inspector/server/viewers.ts';
+import { WebSocketRouter } from '../../../../runtime/library/inspector/server/websocket-router.ts';
+import { withChanges } from '../../../../runtime/dashboard/ui/app-changes.ts';
+import { LIVE_PROTOCOL } from '../../../../runtime/library/inspector/ui/session-protocols.ts';
+import { actorRow } from '../../library/inspector/ui/actor-row.ts';
 
 const userOf = (name, seesAll, canChange) => {
   const mayView = (app) => seesAll || app === 'shop';

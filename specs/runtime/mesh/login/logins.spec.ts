@@ -1,6 +1,6 @@
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, beforeEach } from 'vitest';
-import { Logins } from '../../../../runtime/mesh/dashboard/logins.ts';
+import { Logins } from '../../../../runtime/mesh/login/logins.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 
 const MINUTE_MS = 60_000;

@@ -1,10 +1,10 @@
 import { useState } from 'preact/hooks';
-import { account, addPasskey, canUsePasskeys, logOut, removePasskey } from '../login.ts';
-import { day } from '../names.ts';
-import { showToast } from '../store.ts';
-import type { LoggedIn } from '../wire.types.ts';
-import { Dialog } from './panel.tsx';
-import { Icon } from './icon.tsx';
+import { account, addPasskey, canUsePasskeys, logOut, removePasskey } from './login.ts';
+import { day } from '../../../library/inspector/ui/names.ts';
+import { showToast } from '../../../library/inspector/ui/store.ts';
+import type { LoggedIn } from '../../../library/inspector/ui/wire.types.ts';
+import { Dialog } from '../../../library/inspector/ui/parts/panel.tsx';
+import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';
 
 /** The localStorage key that records that the user declined the passkey offer. */
 const DECLINED = 'mesh-no-passkey';

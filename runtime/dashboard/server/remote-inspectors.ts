@@ -1,13 +1,13 @@
 /** Forwards requests with `?machine=NAME` to that server's inspector. */
 import { randomBytes } from 'node:crypto';
 import { WebSocket } from 'ws';
-import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import { inspectError } from '../errors.ts';
-import { protocolsOf } from '../ui/session-protocols.ts';
-import type { Json } from '../ui/wire.types.ts';
-import type { Reply } from './replies.ts';
-import type { InspectorRequest } from './link.types.ts';
-import { write } from './websocket-router.ts';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { inspectError } from '../../library/inspector/errors.ts';
+import { protocolsOf } from '../../library/inspector/ui/session-protocols.ts';
+import type { Json } from '../../library/inspector/ui/wire.types.ts';
+import type { Reply } from '../../library/inspector/server/replies.ts';
+import type { InspectorRequest } from '../../library/inspector/server/link.types.ts';
+import { write } from '../../library/inspector/server/websocket-router.ts';
 
 /** Longer than the remote inspector's own timeout for its runtime. */
 const TIMEOUT_MS = 20_000;

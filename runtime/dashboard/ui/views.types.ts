@@ -34,14 +34,14 @@ import type {
   StoredActor,
   KeyedActorView,
   LetterView,
-} from '../../../../supervisor/keyed/keyed.types.ts';
-import type { CoordinatorView } from '../../../coordinator/coordinator-view.ts';
+} from '../../../supervisor/keyed/keyed.types.ts';
+import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
 import type {
   AppState,
   CertificateView,
   InstanceView,
-} from '../../../workload/instance-view.types.ts';
-import type { FeedMessage } from '../../../dashboard/ui/feed/wire.types.ts';
+} from '../../workload/instance-view.types.ts';
+import type { FeedMessage } from './feed/wire.types.ts';
 
 /** Data that may be unavailable, in which case it carries the reason and a hint. */
 export type Availability<Body> =
