@@ -1,4 +1,4 @@
-// Runs a test suite: `node .ci/test.ts check|test|proof [scenarios|month|nightly|bundle] [VITEST ARGUMENTS]`. The steps
+// Runs a test suite: `node .ci/test.ts check|test|library|proof [scenarios|month|nightly|bundle] [VITEST ARGUMENTS]`. The steps
 // of a suite run at the same time, because specs wait for processes and disks while the compiler works.
 import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
@@ -13,6 +13,8 @@ import { fileDurations, summarize } from './summary.ts';
 // per core keep all cores busy.
 const PROOF = `vitest run --maxWorkers=${2 * availableParallelism()}`;
 const SCENARIOS = `${PROOF} --project proof --project costly --tagsFilter=!nightly`;
+// The extra worker uses the time that the others spend waiting.
+const QUICK = `vitest run --maxWorkers=${availableParallelism() + 1} --project core`;
 const CHECKS = {
   // With several checkers, each one checks the same library types again.
   types: 'tsc --checkers 1 --incremental --tsBuildInfoFile node_modules/.cache/types.json',
@@ -31,15 +33,31 @@ const ON_BUNDLE = [
 ]
   .map((name) => `specs/scenarios/${name}.spec.ts`)
   .join(' ');
+/** The specs of the actor library, as parts of their paths. */
+const LIBRARY = [
+  'machines/kernel/',
+  'supervisor/',
+  'runtime/library/',
+  'runtime/async-context',
+  'runtime/moved-program',
+  'compliance/cluster-',
+  'compliance/journal',
+  'compliance/outcomes',
+  'simulation/durable',
+  'simulation/families',
+  'types/',
+]
+  .map((path) => `specs/${path}`)
+  .join(' ');
 const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   check: { ...CHECKS, lint: 'oxlint', specs: 'vitest run --project core --tagsFilter=!slow' },
   test: {
     ...CHECKS,
     lint: 'oxlint --type-aware',
     'unused code': 'knip --no-progress',
-    // The extra worker uses the time that the others spend waiting.
-    specs: `vitest run --maxWorkers=${availableParallelism() + 1} --project core --project readme`,
+    specs: `${QUICK} --project readme`,
   },
+  library: { specs: `${QUICK} ${LIBRARY}` },
   proof: {
     specs: `${PROOF} --project proof --project costly --project month --tagsFilter=!nightly`,
   },
