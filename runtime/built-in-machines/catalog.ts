@@ -1,7 +1,7 @@
 /** Looks up machines: built-in ones by name, and any others by module path. */
 import type { AnyStateMachine } from 'xstate';
 import { chartError } from '../library/charts/errors.ts';
-import { loadModule, machinesOfModule } from '../library/charts/load-module.ts';
+import { looksLikePath, machineOfModule } from '../library/commands/machine/modules.ts';
 import type { ModelOptions } from '../library/testing/model-paths.ts';
 
 interface CatalogRow {
@@ -100,9 +100,6 @@ const FORMER: Readonly<Record<string, string>> = {
   target: 'it is now plain code, not a machine',
 };
 
-/** Whether `name` is a module path rather than the name of a built-in machine. */
-export const looksLikePath = (name: string): boolean => /\/|\.[cm]?[jt]sx?(#|$)/.test(name);
-
 /**
  * Finds a machine by its name in MACHINES, or by `PATH` or `PATH#EXPORT` relative to the working
  * directory. Throws MESH_ERR_CHART_UNKNOWN or MESH_ERR_CHART_MODULE.
@@ -112,7 +109,9 @@ export async function findMachine(name: string): Promise<AnyStateMachine> {
   if (row !== undefined) return row.load();
   if (looksLikePath(name)) return machineOfModule(name);
   const why = Object.hasOwn(FORMER, name) ? FORMER[name] : 'no machine has that name';
-  throw chartError('MESH_ERR_CHART_UNKNOWN', `Cannot find the machine ${name}: ${why}.`);
+  throw chartError('MESH_ERR_CHART_UNKNOWN', `Cannot find the machine ${name}: ${why}.`, {
+    hint: 'List the machines with `mesh machine ls`, or give the path of a module.',
+  });
 }
 
 /** The test models of a built-in machine, or undefined for any other name. */
@@ -122,33 +121,4 @@ export async function builtInModels(
   if (!Object.hasOwn(MACHINES, name)) return undefined;
   const { machines } = await import('./models/index.ts');
   return machines[name as keyof typeof machines].models as readonly ModelOptions<AnyStateMachine>[];
-}
-
-async function machineOfModule(name: string): Promise<AnyStateMachine> {
-  const found = await machinesOfModule(name);
-  const [first, ...others] = found.values();
-  if (first !== undefined && others.length === 0) return first;
-  const names = [...found.keys()].join(', ');
-  throw chartError('MESH_ERR_CHART_MODULE', `${name} has several machines: ${names}.`);
-}
-
-/** Returns a module's exports. Its code runs, but its trees do not start. Throws MESH_ERR_CHART_MODULE. */
-export const moduleOf = async (name: string, path: string): Promise<Record<string, unknown>> =>
-  (await loadModule(name, path)).exports;
-
-/**
- * Loads a test model from `MODULE#EXPORT`, or from the module's default or only export. Throws
- * MESH_ERR_CHART_MODULE.
- */
-export async function modelOf(name: string): Promise<Partial<ModelOptions<AnyStateMachine>>> {
-  const [path = '', wanted] = name.split('#');
-  const exports = await moduleOf(name, path);
-  const [only, ...others] = Object.values(exports);
-  const model = exports[wanted ?? 'default'] ?? (wanted || others.length > 0 ? undefined : only);
-  if (typeof model === 'object' && model !== null) return model;
-  throw chartError(
-    'MESH_ERR_CHART_MODULE',
-    `Cannot find a model in ${name}: there is no ${wanted ?? 'default export'}.`,
-    { hint: 'Export the model and specify it, as in `--model ./door.model.ts#doorModel`.' },
-  );
 }

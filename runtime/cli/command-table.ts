@@ -1,17 +1,18 @@
 /**
  * Every command as data. The help, shell completion and dispatch are all generated from this table.
  */
+import { JSON_OPTION, LIBRARY_GROUPS } from '../library/commands/command-table.ts';
 import type { CommandSpec, OptionSpec } from './command.ts';
 import { ACCESS_COMMANDS } from './commands/access/table.ts';
 import { APP_COMMANDS } from './commands/app/table.ts';
-import { CLUSTER_COMMANDS } from '../library/commands/cluster/table.ts';
+import { STORAGE_COMMANDS } from './commands/cluster/table.ts';
 import { COORDINATOR_COMMANDS } from './commands/coordinator/table.ts';
 import { DB_COMMANDS } from './commands/db/table.ts';
 import { GIT_COMMANDS } from './commands/git/table.ts';
 import { GOSSIP_COMMANDS, GOSSIP_GROUPS } from './commands/gossip/table.ts';
 import { HELP_COMMANDS } from './commands/help/table.ts';
 import { INSPECT_COMMANDS } from './commands/inspect/table.ts';
-import { MACHINE_COMMANDS } from '../library/commands/machine/table.ts';
+import { MACHINE_COMMANDS } from './commands/machine/table.ts';
 import { NODE_COMMANDS } from './commands/node/table.ts';
 import { NOTIFY_COMMANDS } from './commands/notify/table.ts';
 import { PACKAGE_COMMANDS } from './commands/package/table.ts';
@@ -23,7 +24,7 @@ import { SETUP_COMMAND } from './commands/setup/table.ts';
 import { UP_OPTIONS } from './serving-options.ts';
 
 export const GLOBAL_OPTIONS: readonly OptionSpec[] = [
-  { flags: '--json', summary: 'print data and errors as JSON on stdout' },
+  JSON_OPTION,
   { flags: '--home <dir>', summary: 'state directory (MESH_HOME, default .mesh)' },
   { flags: '--config <file>', summary: 'configuration file (MESH_CONFIG, default mesh.toml)' },
   {
@@ -37,13 +38,13 @@ export const GLOBAL_OPTIONS: readonly OptionSpec[] = [
 export const GROUPS: Readonly<Record<string, string>> = {
   access: 'manage users and their access to apps',
   cert: 'list, revoke and print app certificates',
-  cluster: 'inspect, pause and repair keyed actors',
+  cluster: LIBRARY_GROUPS.cluster,
   coordinator: 'manage the Coordinator, which issues certificates',
   data: 'export, import and move the volumes of apps',
   db: 'add databases for apps',
   env: 'manage environment variables',
   job: 'run cron jobs and show their schedules',
-  journal: 'recover non-keyed durable actors',
+  journal: LIBRARY_GROUPS.journal,
   machine: 'list, draw and test state machines',
   git: 'deploy with git push',
   node: 'manage the servers of the mesh',
@@ -100,10 +101,10 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...PROJECT_COMMANDS,
   ...COORDINATOR_COMMANDS,
   ...INSPECT_COMMANDS,
-  ...CLUSTER_COMMANDS,
+  ...STORAGE_COMMANDS,
   ...ACCESS_COMMANDS,
   ...MACHINE_COMMANDS,
   ...GOSSIP_COMMANDS,
   ...HELP_COMMANDS,
   TOUR_COMMAND,
-].toSorted((one, other) => rankOf(one) - rankOf(other));
+].toSorted((a, b) => rankOf(a) - rankOf(b));

@@ -4,11 +4,7 @@ import { COORDINATOR_ERRORS, HISTORY_ERRORS } from '../../machines/coordinator/e
 import { ENVELOPE_ERRORS } from '../../machines/gossip/envelope-errors.ts';
 import { RELAY_ERRORS } from '../../machines/gossip/relay-errors.ts';
 import { GOSSIP_ERRORS } from '../../machines/gossip/gossip-errors.ts';
-import {
-  KERNEL_ERRORS,
-  type ErrorRow,
-  type ErrorTable,
-} from '../../machines/kernel/coded-error.ts';
+import type { ErrorRow, ErrorTable } from '../../machines/kernel/coded-error.ts';
 import { POOL_ERRORS } from '../../machines/pool/errors.ts';
 import { CERTIFICATE_ERRORS } from '../../machines/workload/certificate-errors.ts';
 import { WORKLOAD_ERRORS } from '../../machines/workload/errors.ts';
@@ -16,32 +12,21 @@ import { FABRIC_ERRORS } from '../../machines/workload/fabric-errors.ts';
 import { IMAGE_ERRORS } from '../../machines/workload/image-errors.ts';
 import { PROCESS_ERRORS } from '../../machines/workload/process-errors.ts';
 import { SPORE_ERRORS } from '../../machines/workload/spore-errors.ts';
-import { CLUSTER_ERRORS } from '../../supervisor/keyed/errors.ts';
-import { JOURNAL_ERRORS } from '../../supervisor/durable/errors.ts';
-import { SUPERVISOR_ERRORS } from '../../supervisor/errors.ts';
 import { TRANSPORT_ERRORS } from '../coordinator/attested-tls/errors.ts';
-import { CHART_ERRORS } from '../library/charts/errors.ts';
 import { CONTROL_ERRORS } from '../system/socket/errors.ts';
-import { FILE_ERRORS } from '../system/durable.ts';
-import { DATABASE_ERRORS } from '../system/sqlite/errors.ts';
 import { EDGE_ERRORS } from '../edge/errors.ts';
 import { ACCESS_ERRORS } from '../mesh/access/errors.ts';
 import { SERVER_ERRORS } from '../mesh/servers/errors.ts';
 import { ALERT_ERRORS } from '../mesh/alerts/errors.ts';
 import { PEER_ERRORS } from '../gossip/errors.ts';
 import { RPC_ERRORS } from '../coordinator/rpc/errors.ts';
-import { INSPECT_ERRORS } from '../library/inspector/errors.ts';
-import { LIVE_ERRORS } from '../library/live/errors.ts';
 import { DATA_ERRORS } from '../workload/data/errors.ts';
 import { CLI_ERRORS } from './errors.ts';
+import { LIBRARY_ERROR_TABLES } from '../library/commands/help/error-tables.ts';
 
 /** The error tables, keyed by area. */
 export const ERROR_TABLES: Readonly<Record<string, ErrorTable>> = {
-  kernel: KERNEL_ERRORS,
-  supervisor: SUPERVISOR_ERRORS,
-  cluster: CLUSTER_ERRORS,
-  live: LIVE_ERRORS,
-  journal: JOURNAL_ERRORS,
+  ...LIBRARY_ERROR_TABLES,
   pool: POOL_ERRORS,
   spore: SPORE_ERRORS,
   fabric: FABRIC_ERRORS,
@@ -55,8 +40,6 @@ export const ERROR_TABLES: Readonly<Record<string, ErrorTable>> = {
   data: DATA_ERRORS,
   access: ACCESS_ERRORS,
   notice: ALERT_ERRORS,
-  chart: CHART_ERRORS,
-  inspect: INSPECT_ERRORS,
   coordinator: COORDINATOR_ERRORS,
   history: HISTORY_ERRORS,
   attest: ATTEST_ERRORS,
@@ -64,8 +47,6 @@ export const ERROR_TABLES: Readonly<Record<string, ErrorTable>> = {
   rpc: RPC_ERRORS,
   envelope: ENVELOPE_ERRORS,
   gossip: GOSSIP_ERRORS,
-  file: FILE_ERRORS,
-  database: DATABASE_ERRORS,
   relay: RELAY_ERRORS,
   peer: PEER_ERRORS,
   cli: CLI_ERRORS,

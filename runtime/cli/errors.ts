@@ -25,10 +25,6 @@ export const CLI_ERRORS = {
       'by other users. Sticky directories such as /tmp are accepted, as are groups of which you ' +
       'are the only member. To skip the check, list directories in MESH_SAFE_HOME, separated by colons.',
   },
-  MESH_ERR_CLI_UNKNOWN_CODE: {
-    hint: 'List all codes with `mesh explain`.',
-    explain: 'This version has no error with that code.',
-  },
   MESH_ERR_CLI_VERIFICATION_FAILED: {
     hint: 'Do not run this file; contact the person who gave it to you.',
     explain:

@@ -1,28 +1,14 @@
-/** Exit codes: whether the command succeeded and, if not, what kind of failure occurred. */
-import { codeOf } from '../../machines/kernel/coded-error.ts';
+/** The exit codes of the platform's errors. */
+import {
+  EXIT,
+  findExitCode,
+  type ExitCode,
+  type ExitCodeRows,
+} from '../library/commands/exit-code.ts';
 
-export const EXIT = {
-  ok: 0,
-  failed: 1,
-  usage: 2,
-  notFound: 3,
-  verification: 4,
-  unreachable: 5,
-  conflict: 6,
-  timedOut: 7,
-  hungUp: 129,
-  interrupted: 130,
-  terminated: 143,
-} as const;
+export { EXIT, type ExitCode };
 
-export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
-
-/**
- * Maps error codes to exit codes. The first match wins, and the default is `failed`. A key that
- * ends in an underscore matches as a prefix.
- */
-const ROWS: readonly (readonly [string, ExitCode])[] = [
-  ['MESH_ERR_CLI_USAGE', EXIT.usage],
+const ROWS: ExitCodeRows = [
   ['MESH_ERR_CLI_PROJECT_INVALID', EXIT.usage],
   ['MESH_ERR_CLI_CONFIG_', EXIT.usage],
   ['MESH_ERR_CONTROL_INVALID_REQUEST', EXIT.usage],
@@ -40,13 +26,10 @@ const ROWS: readonly (readonly [string, ExitCode])[] = [
   ['MESH_ERR_NOTICE_INVALID', EXIT.usage],
 
   ['MESH_ERR_NOTICE_UNKNOWN', EXIT.notFound],
-  ['MESH_ERR_CHART_UNKNOWN', EXIT.notFound],
   ['MESH_ERR_PEER_UNKNOWN', EXIT.notFound],
   ['MESH_ERR_PEER_MESSAGE_UNKNOWN', EXIT.notFound],
-  ['MESH_ERR_CLI_UNKNOWN_CODE', EXIT.notFound],
   ['MESH_ERR_FABRIC_UNKNOWN_', EXIT.notFound],
   ['MESH_ERR_FABRIC_NO_ROLLBACK', EXIT.notFound],
-  ['MESH_ERR_INSPECT_UNKNOWN', EXIT.notFound],
   ['MESH_ERR_REPO_UNKNOWN', EXIT.notFound],
   ['MESH_ERR_TRUST_UNKNOWN', EXIT.notFound],
 
@@ -88,8 +71,6 @@ const ROWS: readonly (readonly [string, ExitCode])[] = [
   ['MESH_ERR_CONTROL_ADMIN_PORT', EXIT.conflict],
   ['MESH_ERR_EDGE_LISTEN', EXIT.conflict],
   ['MESH_ERR_EDGE_CERTIFICATE', EXIT.verification],
-  ['MESH_ERR_INSPECT_PORT', EXIT.conflict],
-  ['MESH_ERR_DATABASE_LOCKED', EXIT.conflict],
   ['MESH_ERR_RELAY_LISTEN', EXIT.conflict],
   ['MESH_ERR_TRANSPORT_LISTEN', EXIT.conflict],
   ['MESH_ERR_FABRIC_APP_RUNNING', EXIT.conflict],
@@ -119,8 +100,4 @@ const ROWS: readonly (readonly [string, ExitCode])[] = [
   ['MESH_ERR_CLI_DETACHED', EXIT.interrupted],
 ];
 
-export function exitCodeOf(thrown: unknown): ExitCode {
-  const code = codeOf(thrown) ?? '';
-  const row = ROWS.find(([key]) => (key.endsWith('_') ? code.startsWith(key) : code === key));
-  return row?.[1] ?? EXIT.failed;
-}
+export const exitCodeOf = (thrown: unknown): ExitCode => findExitCode(thrown, ROWS);

@@ -21,7 +21,8 @@ import {
   waitForDeployment,
   type WaitOptions,
 } from './deployment.ts';
-import { asCoded, deployError } from './errors.ts';
+import { deployError } from './errors.ts';
+import { asCoded } from '../library/commands/errors.ts';
 import { originToRecord } from './origin.ts';
 import { publishSource } from './publish.ts';
 import { isImageSource } from './source-kind.ts';

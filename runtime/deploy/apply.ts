@@ -22,7 +22,8 @@ import {
   type WaitOptions,
 } from './deployment.ts';
 import { manifestsOf, previewSource, type Preview } from './dry-run.ts';
-import { asCoded, deployError } from './errors.ts';
+import { deployError } from './errors.ts';
+import { asCoded } from '../library/commands/errors.ts';
 import { readState } from './mesh-state.ts';
 import { originToRecord, originOf } from './origin.ts';
 import { replaceVariables, type ProcessStep } from './process-settings.ts';

@@ -5,7 +5,8 @@
 import { createWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import type { DeployContext, DeployTarget } from './deploy-context.ts';
 import { TIMEOUT_MS_DEFAULT, type WaitOptions } from './deployment.ts';
-import { asCoded, deployError, fileError } from './errors.ts';
+import { deployError } from './errors.ts';
+import { asCoded, fileError } from '../library/commands/errors.ts';
 import { assertTimeout } from './script-call.ts';
 
 /** Rejects with MESH_ERR_DEPLOY_CANCELLED if `work` is aborted while the mesh is still unchanged. */

@@ -1,5 +1,6 @@
 /** The wrapper of exported functions that are not deployments: it checks options and codes every failure. */
-import { asCoded, deployError, fileError } from './errors.ts';
+import { deployError } from './errors.ts';
+import { asCoded, fileError } from '../library/commands/errors.ts';
 
 /**
  * Runs `work`. Rejects with MESH_ERR_CLI_USAGE if one of the `required` options is not a string, and with

@@ -8,7 +8,7 @@ import { writeAtomically } from '../../system/durable.ts';
 import { VERSION } from '../../system/version.ts';
 import { cliError } from '../errors.ts';
 import { createByteProgress } from '../output/progress.ts';
-import { asCoded } from '../../deploy/errors.ts';
+import { asCoded } from '../../library/commands/errors.ts';
 import type { Output } from '../../library/commands/output/output.ts';
 import { Channel } from './channel.ts';
 import { responseSchema, helloSchema, type ReceiveResponse } from './messages.ts';

@@ -13,7 +13,7 @@ import type { Preview } from '../../deploy/dry-run.ts';
 import type { Cli, OptionValue } from '../command.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
-import { imageOptions } from '../../library/commands/option-values.ts';
+import { imageOptions } from '../app-options.ts';
 import { onSignals } from '../../library/commands/signals.ts';
 import { readStdin } from '../stdin.ts';
 import { type CommandLine, parseCommandLine } from './command-line.ts';

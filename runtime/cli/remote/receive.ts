@@ -27,7 +27,7 @@ import { restrictedUser } from '../../mesh/access/current-user.ts';
 import { EXIT, exitCodeOf } from '../exit-code.ts';
 import { byteCount } from '../../library/commands/output/format.ts';
 import { retainedSettingsOf } from '../../deploy/database-presets.ts';
-import { asCoded } from '../../deploy/errors.ts';
+import { asCoded } from '../../library/commands/errors.ts';
 import { withDeployContext } from '../worker-pool.ts';
 import { publishReceived, trustFor } from '../../deploy/publish.ts';
 import { assertDiskSpace, pushTooLarge, sizeOnDisk } from '../../deploy/push-limits.ts';

@@ -1,4 +1,4 @@
-import { EXIT, type ExitCode } from '../../cli/exit-code.ts';
+import { EXIT, type ExitCode } from './exit-code.ts';
 
 /**
  * A terminal sends Ctrl-C to the whole process group and npm forwards it too, so one key press

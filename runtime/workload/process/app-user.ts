@@ -10,24 +10,13 @@ import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isIn } from './program.ts';
-
-/**
- * A uid range that no distribution, service manager or container runtime allocates (see systemd's
- * UIDS-GIDS).
- */
-const FREE = { first: 0x7000_0000, count: 0x0ff0_0000 };
-/** The fallback for containers that map fewer uids: systemd's range for dynamic users. */
-const FEW = { first: 61_184, count: 4_336 };
+import { FEW, FREE } from '../../system/app-uids.ts';
 
 /** Directories that are private to each sandboxed app. */
 export const TEMPORARY = ['/tmp', '/var/tmp'];
 
 /** Returns the uids from which app users are chosen. */
 export const appUserRange = (): typeof FREE | undefined => [FREE, FEW].find(isMapped);
-
-/** Whether the mesh gives this uid to apps, builds or the users of images. */
-export const isAppUser = (uid: number): boolean =>
-  uid >= FREE.first || (uid >= FEW.first && uid < FEW.first + FEW.count);
 
 /** Returns null if the runtime is not root or no uid range is available. */
 export function appUser(homeId: string, app: string): number | null {

@@ -9,13 +9,8 @@ import type { RunRequest } from '../../../mesh/control/mesh-control.ts';
 import { AMOUNT_MAX, APP_INSTANCES_MAX } from '../../../mesh/control/operations.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import {
-  count,
-  imageOptions,
-  originOption,
-  text,
-  parseVariables,
-} from '../../../library/commands/option-values.ts';
+import { count, text } from '../../../library/commands/option-values.ts';
+import { imageOptions, originOption, parseVariables } from '../../app-options.ts';
 import { eventPrinter } from '../../output/deploy-events.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
 

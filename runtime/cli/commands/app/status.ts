@@ -13,14 +13,8 @@ import { withServerWarnings } from '../../output/all-servers.ts';
 import { formatClaim } from '../../output/app-address.ts';
 import { hintFor } from '../../../deploy/deployment-error.ts';
 import { disksOf, formatDisk, versionBytes } from '../../output/disk-text.ts';
-import {
-  age,
-  byteCount,
-  duration,
-  formatLogFailure,
-  shortDigest,
-  formatAppState,
-} from '../../../library/commands/output/format.ts';
+import { age, byteCount, duration, shortDigest } from '../../../library/commands/output/format.ts';
+import { formatLogFailure, formatAppState } from '../../output/status-text.ts';
 import { formatServing } from '../../output/history-text.ts';
 import { hasIdentities, formatIdentity } from '../../output/identity-text.ts';
 import type { Output } from '../../../library/commands/output/output.ts';

@@ -1,31 +1,30 @@
-/** Sends the calls of a `mesh cluster` command to the mesh, which opens the journal of `--app`. */
+/** Sends the calls of `mesh cluster` and `mesh journal` to the mesh, which opens the journal of `--app`. */
+import type { AppCall } from '../../../library/commands/command.ts';
+import { text } from '../../../library/commands/option-values.ts';
+import { storageType } from '../../../library/storage/location.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
-import type { ClusterClient } from '../../../library/storage/keyed/file-requests.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../../library/commands/option-values.ts';
 
-/** Returns undefined without `--app`. `file` is a SQLite file in the app's volume. */
-export function appCaller(invocation: Invocation, file = invocation.args['journal']) {
-  // Reading `home` checks the state directory, which a command on a journal does not use.
-  const { args, options } = invocation;
-  const [app, schema] = [text(options['app']), text(options['schema'])];
-  if (app === undefined) return undefined;
-  if (args['journal']?.includes('://'))
-    throw cliError('MESH_ERR_CLI_USAGE', '--app cannot be combined with a PostgreSQL URL.');
-  return <Result>(method: string, ...given: unknown[]) =>
-    connectControl(invocation.home).actors({
-      app,
-      method,
-      args: given,
-      file,
-      schema,
-    }) as Promise<Result>;
-}
+export function withAppCaller(invocation: Invocation): Invocation {
+  const { journal } = invocation.args;
+  const app = text(invocation.options['app']);
+  const schema = text(invocation.options['schema']);
 
-export function appClient(invocation: Invocation): ClusterClient | undefined {
-  const call = appCaller(invocation);
-  return (
-    call && new Proxy({} as ClusterClient, { get: (_, name) => call.bind(null, String(name)) })
-  );
+  function appCaller(file = journal): AppCall | undefined {
+    if (app === undefined) return undefined;
+    if (journal !== undefined && storageType(journal) === 'postgres')
+      throw cliError('MESH_ERR_CLI_USAGE', '--app cannot be combined with a PostgreSQL URL.');
+    return <Result>(method: string, ...args: unknown[]) =>
+      connectControl(invocation.home).actors({
+        app,
+        method,
+        args,
+        file,
+        schema,
+      }) as Promise<Result>;
+  }
+
+  // A copy would read `home`, which checks the state directory. A command on a journal does not use it.
+  return Object.assign(invocation, { appCaller });
 }

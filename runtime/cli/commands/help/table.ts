@@ -1,6 +1,7 @@
 /** The help and diagnostic commands. */
 import type { CommandSpec } from '../../command.ts';
 import { SERVING_OPTIONS } from '../../serving-options.ts';
+import { EXPLAIN_COMMAND } from '../../../library/commands/command-table.ts';
 
 export const HELP_COMMANDS: readonly CommandSpec[] = [
   {
@@ -20,10 +21,8 @@ export const HELP_COMMANDS: readonly CommandSpec[] = [
     load: async () => (await import('./help.ts')).run,
   },
   {
-    name: 'explain',
-    summary: 'explain an error code, or list all codes',
-    args: [{ name: '[code]', summary: 'error code, MESH_ERR_…' }],
-    load: async () => (await import('../../../library/commands/help/explain.ts')).run,
+    ...EXPLAIN_COMMAND,
+    load: async () => (await import('./explain.ts')).run,
   },
   {
     name: 'doctor',

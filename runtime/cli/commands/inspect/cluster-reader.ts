@@ -9,7 +9,7 @@ import { createInterface } from 'node:readline';
 import { withoutPasswords } from '../../../../machines/kernel/secrets.ts';
 import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import { journalError } from '../../../../supervisor/index.ts';
-import { asCoded } from '../../../deploy/errors.ts';
+import { asCoded } from '../../../library/commands/errors.ts';
 import { handleAppActors } from '../../../dashboard/views/app-actors-view.ts';
 import type { ReaderCall } from '../../../mesh/actors/journal-readers.ts';
 import { loadPg } from '../../../library/storage/postgres/connections.postgres.ts';

@@ -1,7 +1,7 @@
 import { connectControl } from '../../../mesh/control/client.ts';
 import { serverProblems } from '../../../mesh/servers/server-problems.ts';
 import { counted } from '../../../library/commands/output/format.ts';
-import { asCoded } from '../../../deploy/errors.ts';
+import { asCoded } from '../../../library/commands/errors.ts';
 
 /** The `mesh doctor` check for the servers of a running mesh. Never rejects. */
 export async function checkServers(home: string) {

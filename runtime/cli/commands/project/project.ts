@@ -8,7 +8,7 @@ import { exportProject } from '../../../deploy/mesh-state.ts';
 import { namesInMesh } from '../../../deploy/project-names.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Run } from '../../command.ts';
-import { originOption } from '../../../library/commands/option-values.ts';
+import { originOption } from '../../app-options.ts';
 import { timeoutMsOf } from '../../output/follow-deployment.ts';
 import { counted } from '../../../library/commands/output/format.ts';
 import { onSignals, type Signals } from '../../../library/commands/signals.ts';

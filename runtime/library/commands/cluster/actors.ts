@@ -7,8 +7,8 @@ import { BATCH_MAX } from '../../../../supervisor/keyed/store.ts';
 import type { ActorFilter, CommandReport, Repair } from '../../../../supervisor/index.ts';
 import type { ClusterClient } from '../../storage/keyed/file-requests.ts';
 import { prepareToActAsOwner } from '../journal/act-as-owner.ts';
-import type { Invocation, Run } from '../../../cli/command.ts';
-import { cliError } from '../../../cli/errors.ts';
+import type { Invocation, Run } from '../command.ts';
+import { commandError } from '../errors.ts';
 import { count as countOption, milliseconds, text } from '../option-values.ts';
 import { age, counted, duration } from '../output/format.ts';
 import { table } from '../output/table.ts';
@@ -82,7 +82,7 @@ export function listActors(invocation: Invocation): Promise<void> {
   const { after, where, calls } = invocation.options;
   const [, field, value = ''] = /^([^=]+)=(.*)$/s.exec(text(where) ?? '') ?? [];
   if (where !== undefined && !field)
-    throw cliError('MESH_ERR_CLI_USAGE', '--where must be FIELD=VALUE, such as customer=ann.');
+    throw commandError('MESH_ERR_CLI_USAGE', '--where must be FIELD=VALUE, such as customer=ann.');
 
   const page = {
     ...filterOf(invocation),
@@ -139,7 +139,7 @@ export const history: Run = (invocation) => {
   const { log, after, limit } = invocation.options;
   if (log === true) return listLog(invocation);
   if ((after ?? limit) === undefined) return listSteps(invocation);
-  throw cliError('MESH_ERR_CLI_USAGE', '--after and --limit also need --log.');
+  throw commandError('MESH_ERR_CLI_USAGE', '--after and --limit also need --log.');
 };
 
 function listLog(invocation: Invocation): Promise<void> {
@@ -186,7 +186,7 @@ function report({ out }: Invocation, result: CommandReport, done: string, noun: 
 
 function assertConfirmed({ options }: Invocation, verb: string, total: number, noun: string): void {
   if (options['yes'] === true) return;
-  throw cliError(
+  throw commandError(
     'MESH_ERR_CLI_USAGE',
     `This would ${verb} ${counted(total, noun)}. Nothing was changed.`,
     {
@@ -204,7 +204,7 @@ const commandOf =
     const { path = '' } = invocation.args;
     const filter = filterOf(invocation);
     if (filter && filter.state === undefined && !filter.isHeld)
-      throw cliError('MESH_ERR_CLI_USAGE', '--older-than also needs --state or --suspended.');
+      throw commandError('MESH_ERR_CLI_USAGE', '--older-than also needs --state or --suspended.');
     if (filter && verb === 'resume') Object.assign(filter, { isHeld: true });
     return withCluster(
       invocation,
@@ -260,7 +260,7 @@ export const repair: Run = async (invocation) => {
     edited = { ...JSON.parse(await readFile(file, 'utf8')) };
     if ((edited.path ?? path) !== path) throw new Error(`it is the snapshot of ${edited.path}`);
   } catch (cause) {
-    throw cliError(
+    throw commandError(
       'MESH_ERR_CLI_INPUT',
       `Cannot repair ${path} from ${file}: ${errorMessage(cause)}.`,
       {

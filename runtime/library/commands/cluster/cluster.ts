@@ -6,12 +6,11 @@ import { importActors } from '../../storage/postgres/import.postgres.ts';
 import { databaseOf } from '../../storage/journal/journal.sqlite.ts';
 import { storedFormerPaths } from '../../storage/orphans/outline.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
-import type { Invocation, Run } from '../../../cli/command.ts';
-import { cliError } from '../../../cli/errors.ts';
+import type { Invocation, Run } from '../command.ts';
+import { commandError } from '../errors.ts';
 import { age, duration } from '../output/format.ts';
 import { table } from '../output/table.ts';
 import { filterOf, listActors } from './actors.ts';
-import { appCaller } from '../../../cli/commands/cluster/app-client.ts';
 import { postgresOf, withCluster, withFile, withStore } from './open-journal.ts';
 
 /** A warning names at most this many actors. */
@@ -31,7 +30,7 @@ export const ls: Run = (invocation) => {
     (filterOf(invocation) ?? options['supervisor'] ?? options['after'] ?? options['limit'])
   ) {
     if (key === undefined) return listActors(invocation);
-    throw cliError('MESH_ERR_CLI_USAGE', '--find cannot be combined with filters or paging.');
+    throw commandError('MESH_ERR_CLI_USAGE', '--find cannot be combined with filters or paging.');
   }
   return withCluster(invocation, async (cluster) => {
     if (typeof key === 'string') {
@@ -50,7 +49,7 @@ export async function restoreIn(invocation: Invocation, path: string): Promise<v
   await withStore(invocation, 'write', async (store) => {
     const result = await once(`Restoring ${path}`, () => store.restore(path));
     if (result === 'not_found')
-      throw cliError(
+      throw commandError(
         'MESH_ERR_CLI_INPUT',
         `Cannot restore ${path}: it has no quarantined snapshot.`,
         {
@@ -58,16 +57,20 @@ export async function restoreIn(invocation: Invocation, path: string): Promise<v
         },
       );
     if (result === 'owned')
-      throw cliError('MESH_ERR_CLI_INPUT', `Cannot restore ${path}: a running process owns it.`, {
-        hint: 'Stop the processes that host actors first. Messages are queued in the meantime.',
-      });
+      throw commandError(
+        'MESH_ERR_CLI_INPUT',
+        `Cannot restore ${path}: a running process owns it.`,
+        {
+          hint: 'Stop the processes that host actors first. Messages are queued in the meantime.',
+        },
+      );
   });
 }
 
 export const restore: Run = async (invocation) => {
   const { args, out } = invocation;
   const { path = '' } = args;
-  await (appCaller(invocation)?.('restore', path) ?? restoreIn(invocation, path));
+  await (invocation.appCaller?.()?.('restore', path) ?? restoreIn(invocation, path));
   out.data({ path }, () => path);
   out.note(
     'The actor resumes from the restored snapshot at the next start. Its previous snapshot is now quarantined.',
@@ -82,9 +85,13 @@ export async function importInto(invocation: Invocation): Promise<Imported> {
   let warning: string | undefined;
   await withFile(file, 'read', async (store, journal) => {
     if ((await store.overview()).supervisors.length === 0)
-      throw cliError('MESH_ERR_CLI_INPUT', `Cannot import ${file}: it contains no keyed actors.`, {
-        hint: 'Add `keyed` to the spec, and start the program once with this file.',
-      });
+      throw commandError(
+        'MESH_ERR_CLI_INPUT',
+        `Cannot import ${file}: it contains no keyed actors.`,
+        {
+          hint: 'Add `keyed` to the spec, and start the program once with this file.',
+        },
+      );
     actors = await importActors(databaseOf(journal) as Database, target);
     warning = describeLeftBehind(journal);
   });
@@ -115,7 +122,7 @@ function describeLeftBehind(journal: Journal): string | undefined {
 }
 
 export const importFile: Run = async (invocation) => {
-  const call = appCaller(invocation, invocation.args['file']);
+  const call = invocation.appCaller?.(invocation.args['file']);
   const result = await (call?.<Imported | number>('import', 'detailed') ?? importInto(invocation));
   // An earlier release of the mesh returns only the count.
   const { actors, warning }: Imported = typeof result === 'number' ? { actors: result } : result;

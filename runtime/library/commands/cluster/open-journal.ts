@@ -12,10 +12,10 @@ import { postgresJournal, type PostgresJournal } from '../../storage/postgres/po
 import { openPostgresStore } from '../../storage/postgres/store.postgres.ts';
 import { openSqliteStore } from '../../storage/sqlite/store.sqlite.ts';
 import { actAsOwner } from '../journal/act-as-owner.ts';
-import type { Invocation } from '../../../cli/command.ts';
-import { cliError } from '../../../cli/errors.ts';
+import type { Invocation } from '../command.ts';
+import { commandError } from '../errors.ts';
 import { withJournalFile, type Access } from '../journal/journal-file.ts';
-import { appClient } from '../../../cli/commands/cluster/app-client.ts';
+import { storageType } from '../../storage/location.ts';
 
 const CONNECTION_STRING = /^(?:jdbc:)?postgres(?:ql)?:|^[^/]*\bpassword\s*=/i;
 
@@ -28,9 +28,14 @@ export async function withCluster(
   use: (cluster: ClusterClient) => Promise<void>,
   access: Access = 'read',
 ): Promise<void> {
-  const [location, client] = [locationOf(invocation), appClient(invocation)];
-  if (client) return use(client);
-  const isHosted = location.includes('://') ? undefined : false;
+  const location = locationOf(invocation);
+  const callApp = invocation.appCaller?.();
+  if (callApp)
+    return use(
+      new Proxy({} as ClusterClient, { get: (_, name) => callApp.bind(null, String(name)) }),
+    );
+
+  const isHosted = storageType(location) === 'postgres' ? undefined : false;
   try {
     await withStore(invocation, access, (store) =>
       use({
@@ -48,17 +53,21 @@ export async function withCluster(
 }
 
 /** Returns an empty string with `--app`, because only the mesh knows that place. */
-export function locationOf({ args, options }: Invocation): string {
+export function locationOf({ args, appCaller }: Invocation): string {
   // Errors repeat the other arguments, so none of them may be the connection string.
   for (const [name, value] of Object.entries(args))
     if (name !== 'journal' && CONNECTION_STRING.test(value ?? ''))
-      throw cliError('MESH_ERR_CLI_USAGE', `The argument <${name}> is a connection string.`, {
+      throw commandError('MESH_ERR_CLI_USAGE', `The argument <${name}> is a connection string.`, {
         hint: 'The journal is the last argument.',
       });
-  if (options['app'] !== undefined) return '';
+  if (appCaller?.()) return '';
+
   const location = args['journal'] ?? process.env['DATABASE_URL'];
   if (!location)
-    throw cliError('MESH_ERR_CLI_USAGE', 'Specify the journal or --app, or set DATABASE_URL.');
+    throw commandError(
+      'MESH_ERR_CLI_USAGE',
+      `Specify the journal${appCaller ? ' or --app' : ''}, or set DATABASE_URL.`,
+    );
   return location;
 }
 
@@ -77,7 +86,7 @@ export async function withStore(
 ): Promise<void> {
   const location = locationOf(invocation);
   const useMoved = async (opened: ClusterStore) => use(await withCurrentPaths(opened));
-  if (!location.includes('://')) return withFile(location, access, useMoved);
+  if (storageType(location) === 'sqlite') return withFile(location, access, useMoved);
   const store = await openPostgresStore(postgresOf(invocation), { creates: false });
   return useMoved(store).finally(() => store.close());
 }

@@ -1,15 +1,15 @@
 /** The commands for keyed actors. */
-import type { CommandSpec, OptionSpec } from '../../../cli/command.ts';
+import type { CommandSpec, OptionSpec } from '../command.ts';
 
 const JOURNAL = {
   name: '[journal]',
   summary: 'postgres://… URL or SQLite file (default: DATABASE_URL)',
 };
 const ACTOR = { name: '<path>', summary: 'path of the actor, as in `mesh cluster ls`' };
-const LOCATION_OPTIONS: readonly OptionSpec[] = [
-  { flags: '--app <name>', summary: 'use the journal of this app; a file is then in its volume' },
-  { flags: '--schema <name>', summary: 'PostgreSQL schema (default mesh)' },
-];
+const SCHEMA: OptionSpec = {
+  flags: '--schema <name>',
+  summary: 'PostgreSQL schema (default mesh)',
+};
 const FILTER: readonly OptionSpec[] = [
   { flags: '--state <state>', summary: 'select the actors in this state or its substates' },
   { flags: '--suspended', summary: 'select suspended and paused actors' },
@@ -64,10 +64,9 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       SUPERVISOR,
       { flags: '--after <path>', summary: 'continue the list after this actor' },
       LIMIT,
-      ...LOCATION_OPTIONS,
+      SCHEMA,
     ],
     examples: [
-      'mesh cluster ls --app shop',
       'mesh cluster ls postgres://shop@db/shop --find 42',
       'mesh cluster ls --where customer=ann',
       'mesh cluster ls --state charging --older-than 1h',
@@ -78,7 +77,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     name: 'cluster count',
     summary: 'count keyed actors by state',
     args: [JOURNAL],
-    options: [...FILTER, SUPERVISOR, ...LOCATION_OPTIONS],
+    options: [...FILTER, SUPERVISOR, SCHEMA],
     load: async () => (await actors()).count,
   },
   {
@@ -90,7 +89,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         flags: '--why',
         summary: 'explain how the actor got into its state, and what it waits for',
       },
-      ...LOCATION_OPTIONS,
+      SCHEMA,
     ],
     load: async () => (await actors()).show,
   },
@@ -102,7 +101,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       { flags: '--log', summary: 'list its event log, with payloads, ids and senders' },
       { flags: '--after <number>', summary: 'continue the log after this entry' },
       LIMIT,
-      ...LOCATION_OPTIONS,
+      SCHEMA,
     ],
     load: async () => (await actors()).history,
   },
@@ -116,7 +115,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       },
       JOURNAL,
     ],
-    options: [...FILTER, YES, ...LOCATION_OPTIONS],
+    options: [...FILTER, YES, SCHEMA],
     examples: [
       `mesh cluster ${verb} shop/order/42`,
       `mesh cluster ${verb} shop/order ${filter} --yes`,
@@ -127,7 +126,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     name: 'cluster repair',
     summary: "replace a keyed actor's snapshot with an edited copy",
     args: [ACTOR, { name: '<file>', summary: 'edited output of `mesh cluster show`' }, JOURNAL],
-    options: LOCATION_OPTIONS,
+    options: [SCHEMA],
     examples: ['mesh cluster repair shop/order/42 order.json'],
     load: async () => (await actors()).repair,
   },
@@ -139,7 +138,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       ...FILTER,
       { flags: '--after <number>', summary: 'continue the list after this dead letter' },
       LIMIT,
-      ...LOCATION_OPTIONS,
+      SCHEMA,
     ],
     load: async () => (await actors()).deadLetters,
   },
@@ -158,7 +157,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       ...FILTER,
       { flags: '--all', summary: "select all of the supervisor's actors" },
       YES,
-      ...LOCATION_OPTIONS,
+      SCHEMA,
     ],
     examples: ['mesh cluster replay 17', 'mesh cluster replay shop/order --all --yes'],
     load: async () => (await actors()).replay,
@@ -170,15 +169,15 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       { name: '<file>', summary: 'journal file of a stopped tree' },
       { name: '[journal]', summary: 'postgres://… (default: DATABASE_URL)' },
     ],
-    options: LOCATION_OPTIONS,
-    examples: ['mesh cluster import shop.sqlite', 'mesh cluster import shop.sqlite --app shop'],
+    options: [SCHEMA],
+    examples: ['mesh cluster import shop.sqlite'],
     load: async () => (await import('./cluster.ts')).importFile,
   },
   {
     name: 'cluster restore',
     summary: "restore a keyed actor's quarantined snapshot",
     args: [ACTOR, JOURNAL],
-    options: LOCATION_OPTIONS,
+    options: [SCHEMA],
     examples: ['mesh cluster restore shop/order/42'],
     load: async () => (await import('./cluster.ts')).restore,
   },

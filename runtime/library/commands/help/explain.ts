@@ -1,27 +1,45 @@
-import { ERROR_CATALOG, RENAMED_CODES } from '../../../cli/error-catalog.ts';
-import type { Run } from '../../../cli/command.ts';
-import { cliError } from '../../../cli/errors.ts';
+import type { ErrorRow } from '../../../../machines/kernel/coded-error.ts';
+import type { CommandLine, Run } from '../command.ts';
+import { commandError } from '../errors.ts';
 import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
-import { exitCodeOf } from '../../../cli/exit-code.ts';
+import { findExitCode, type ExitCode } from '../exit-code.ts';
+import { LIBRARY_ERROR_TABLES } from './error-tables.ts';
 
 const LINE_COLUMNS = 80;
 
-export const run: Run = async ({ args, out }) => {
+interface ErrorCatalog {
+  readonly rows: ReadonlyMap<string, ErrorRow>;
+  /** Maps the codes of older releases to their current names. */
+  readonly renamed?: Readonly<Record<string, string>>;
+  readonly exitCodeOf: (thrown: unknown) => ExitCode;
+}
+
+export const run: Run = async (line) => {
+  const rows = Object.values(LIBRARY_ERROR_TABLES).flatMap((table) => Object.entries(table));
+  explainCode(line, { rows: new Map(rows), exitCodeOf: findExitCode });
+};
+
+export function explainCode(
+  { args, out }: CommandLine,
+  { rows, renamed = {}, exitCodeOf }: ErrorCatalog,
+): void {
   const input = args['code']?.toUpperCase();
-  const code = RENAMED_CODES[input ?? ''] ?? input;
+  const code = renamed[input ?? ''] ?? input;
   if (code === undefined) {
-    const codes = [...ERROR_CATALOG.keys()].sort();
+    const codes = [...rows.keys()].sort();
     out.data(codes, () => codes.join('\n'));
     return;
   }
-  const row = ERROR_CATALOG.get(code);
+
+  const row = rows.get(code);
   if (row === undefined) {
-    const suggestion = nearest(code, [...ERROR_CATALOG.keys()]);
-    throw cliError(
+    const suggestion = nearest(code, [...rows.keys()]);
+    throw commandError(
       'MESH_ERR_CLI_UNKNOWN_CODE',
       `Unknown error code ${code}.${suggestion === undefined ? '' : ` Did you mean ${suggestion}?`}`,
     );
   }
+
   const { hint, explain } = row;
   const isRetryable = row.retryable === true;
   const exitCode = exitCodeOf({ code });
@@ -36,7 +54,7 @@ export const run: Run = async ({ args, out }) => {
       `Exit code: ${String(exitCode)}`,
     ].join('\n'),
   );
-};
+}
 
 function wrap(text: string): string {
   const lines: string[] = [''];

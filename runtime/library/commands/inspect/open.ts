@@ -2,7 +2,7 @@
 import { readFile, stat } from 'node:fs/promises';
 import { inspectError } from '../../inspector/errors.ts';
 import { RECORDING_BYTES_MAX } from '../../inspector/recording/bounds.ts';
-import type { Run } from '../../../cli/command.ts';
+import type { Run } from '../command.ts';
 import { count } from '../option-values.ts';
 import { onSignals, serviceExitCode } from '../signals.ts';
 

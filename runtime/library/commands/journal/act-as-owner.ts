@@ -5,10 +5,10 @@
  */
 import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
-import { dirname, isAbsolute } from 'node:path';
-import { isAppUser } from '../../../workload/process/app-user.ts';
-import { orNull } from '../../../workload/process/proc.ts';
-import { programOnPath } from '../../../workload/process/program.ts';
+import { dirname, isAbsolute, resolve } from 'node:path';
+import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { isAppUser } from '../../../system/app-uids.ts';
+import { Cleanup } from './cleanup.ts';
 
 /** Opens a name without opening or following the file behind it (open(2)). */
 const O_PATH_NOFOLLOW = 0o10_000_000 | fs.constants.O_NOFOLLOW;
@@ -31,21 +31,35 @@ interface ControlledPath {
   readonly closed: string | undefined;
 }
 
+/** Returns null if the file is missing or inaccessible. */
+function ifReachable(open: () => number): number | null {
+  try {
+    return open();
+  } catch (error) {
+    if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].includes(codeOf(error) ?? '')) return null;
+    throw error;
+  }
+}
+
 /**
  * Walks the path through file descriptors, so that a rename cannot make it find another owner.
  * Returns null if only root controls the path.
  */
-function controllerOf(path: string, opened: DisposableStack): ControlledPath | null {
+function controllerOf(path: string, opened: Cleanup): ControlledPath | null {
   if (process.platform !== 'linux' || process.geteuid?.() !== 0) return null;
+
   const pin = (name: string): number =>
     opened.adopt(fs.openSync(name, O_PATH_NOFOLLOW), fs.closeSync);
   const names = (isAbsolute(path) ? path : `${process.cwd()}/${path}`).split('/').filter(Boolean);
+
   let fd = pin('/');
   let owner: fs.Stats | undefined;
   for (let links = 0; names.length > 0; names.shift()) {
     const entry = `/proc/self/fd/${fd}/${names[0]}`;
-    const next = Buffer.byteLength(names[0] ?? '') > NAME_MAX ? null : orNull(() => pin(entry));
+    const next =
+      Buffer.byteLength(names[0] ?? '') > NAME_MAX ? null : ifReachable(() => pin(entry));
     if (next === null) break;
+
     const stat = fs.fstatSync(next);
     const isOwnedByApp = owner !== undefined && isAppUser(owner.uid);
     if (stat.isSymbolicLink() && stat.uid === 0 && !isOwnedByApp && links++ < LINKS_MAX) {
@@ -64,6 +78,7 @@ function controllerOf(path: string, opened: DisposableStack): ControlledPath | n
     }
   }
   if (owner === undefined || owner.uid === 0) return null;
+
   const folder = fs.readlinkSync(`/proc/self/fd/${fd}`);
   let closed;
   for (let parent = dirname(folder); parent !== '/'; parent = dirname(parent)) {
@@ -77,7 +92,7 @@ function controllerOf(path: string, opened: DisposableStack): ControlledPath | n
 
 /** Whether this process is root, and another user controls the path. */
 export function isControlledByOtherUser(path: string): boolean {
-  using opened = new DisposableStack();
+  using opened = new Cleanup();
   return controllerOf(path, opened) !== null;
 }
 
@@ -86,13 +101,20 @@ export function isControlledByOtherUser(path: string): boolean {
  * the command does something before `actAsOwner` that it cannot repeat, such as reading a pipe.
  */
 export function prepareToActAsOwner(path: string): void {
-  using opened = new DisposableStack();
+  using opened = new Cleanup();
   const isNeeded = controllerOf(path, opened)?.closed !== undefined;
   if (!isNeeded || process.env[OWN_MOUNTS_VARIABLE] === String(process.pid)) return;
-  const unshare = programOnPath('unshare');
+
   const flags = ['--mount', '--propagation', 'slave', '--'];
-  if (unshare === null) return;
-  if (spawnSync(unshare, [...flags, 'true'], { timeout: MOUNT_TIMEOUT_MS }).status !== 0) return;
+  const unshare = (process.env['PATH'] ?? '/usr/bin:/bin')
+    .split(':')
+    .map((folder) => resolve('/', folder, 'unshare'))
+    .find(
+      (program) =>
+        spawnSync(program, [...flags, 'true'], { timeout: MOUNT_TIMEOUT_MS }).status === 0,
+    );
+  if (unshare === undefined) return;
+
   const command = [process.execPath, ...process.execArgv, '--', ...process.argv.slice(1)];
   process.execve?.(unshare, ['unshare', ...flags, ...command], {
     ...process.env,
@@ -107,17 +129,20 @@ export function prepareToActAsOwner(path: string): void {
  */
 export function actAsOwner(path: string): Disposable & { readonly path: string } {
   prepareToActAsOwner(path);
-  using changed = new DisposableStack();
-  const found = controllerOf(path, changed);
-  if (found === null) return { path, [Symbol.dispose]: () => undefined };
-  const { owner, fd, folder, rest, closed } = found;
+  using changed = new Cleanup();
+  const controlled = controllerOf(path, changed);
+  if (controlled === null) return { path, [Symbol.dispose]: () => undefined };
+
+  const { owner, fd, folder, rest, closed } = controlled;
   // The parents of a volume are closed to its app. If this fails, opening the file reports that.
   if (closed !== undefined && process.env[OWN_MOUNTS_VARIABLE] === String(process.pid)) {
     const timeout = MOUNT_TIMEOUT_MS;
     spawnSync('sh', ['-c', MOUNT_SCRIPT, closed, folder], { stdio: ['ignore', 2, 2, fd], timeout });
     changed.defer(() => void spawnSync('umount', ['--lazy', closed], { timeout }));
   }
-  const [groups = [], group = 0] = [process.getgroups?.(), process.getegid?.()];
+
+  const groups = process.getgroups?.() ?? [];
+  const group = process.getegid?.() ?? 0;
   changed.defer(() => {
     process.seteuid?.(0);
     process.setegid?.(group);
@@ -126,6 +151,7 @@ export function actAsOwner(path: string): Disposable & { readonly path: string }
   process.setgroups?.([]);
   process.setegid?.(owner.gid || owner.uid);
   process.seteuid?.(owner.uid);
+
   const cleanup = changed.move();
-  return { path: `${folder}/${rest}`, [Symbol.dispose]: () => cleanup.dispose() };
+  return { path: `${folder}/${rest}`, [Symbol.dispose]: () => cleanup[Symbol.dispose]() };
 }

@@ -9,7 +9,8 @@ import { systemClock } from '../../../system/clock.system.ts';
 import { openJournal } from '../../storage/journal/journal.sqlite.ts';
 import { SQLITE, sqliteCodeOf } from '../../../system/sqlite/database.ts';
 import { actAsOwner, prepareToActAsOwner } from './act-as-owner.ts';
-import { cliError } from '../../../cli/errors.ts';
+import { commandError } from '../errors.ts';
+import { Cleanup } from './cleanup.ts';
 
 export type Access = 'read' | 'write';
 
@@ -24,14 +25,14 @@ const mayHavePassword = (text: string): boolean => /=|:.*@/s.test(text);
 
 function openError(path: string, why: string): Error {
   if (!mayHavePassword(path))
-    return cliError('MESH_ERR_CLI_INPUT', `Cannot open the journal ${path}: ${why}.`);
-  return cliError('MESH_ERR_CLI_INPUT', `Cannot open the journal: ${why}.`, {
+    return commandError('MESH_ERR_CLI_INPUT', `Cannot open the journal ${path}: ${why}.`);
+  return commandError('MESH_ERR_CLI_INPUT', `Cannot open the journal: ${why}.`, {
     hint: 'Specify a SQLite file, or a URL of the form postgres://USER:PASSWORD@HOST/DATABASE.',
   });
 }
 
 /** Returns a descriptor. `openJournal` would create a missing file, and call any other file corrupt. */
-function openChecked(path: string, shownPath: string, opened: DisposableStack): number {
+function openChecked(path: string, shownPath: string, opened: Cleanup): number {
   let fd;
   try {
     fd = opened.adopt(fs.openSync(path, fs.constants.O_NONBLOCK), fs.closeSync);
@@ -41,6 +42,7 @@ function openChecked(path: string, shownPath: string, opened: DisposableStack): 
       throw openError(shownPath, `user ${process.geteuid?.()} may not read it`);
     throw openError(shownPath, code === 'ENOENT' ? 'the file does not exist' : String(code));
   }
+
   const head = Buffer.alloc(MAGIC.length);
   if (fs.fstatSync(fd).isFile()) fs.readSync(fd, head, { position: 0 });
   if (head.toString() !== MAGIC) throw openError(shownPath, 'it is not a SQLite database');
@@ -59,17 +61,14 @@ function isLocked(path: string): boolean {
 }
 
 /** Returns the path of a private copy, which exists until `cleanup` is disposed of. */
-export function copyJournal(
-  shownPath: string,
-  cleanup: DisposableStack,
-  { ifUnlocked = false } = {},
-) {
+export function copyJournal(shownPath: string, cleanup: Cleanup, { ifUnlocked = false } = {}) {
   prepareToActAsOwner(shownPath);
   const folder = fs.mkdtempSync(join(tmpdir(), 'mesh-journal-'));
   cleanup.defer(() => fs.rmSync(folder, { recursive: true, force: true }));
   const copy = join(folder, 'journal');
+
   for (let attempt = 0; attempt < COPIES_MAX; attempt++) {
-    using opened = new DisposableStack();
+    using opened = new Cleanup();
     let file, log, before;
     {
       using owner = actAsOwner(shownPath);
@@ -84,6 +83,7 @@ export function copyJournal(
       if (fs.existsSync(wal))
         log = opened.adopt(fs.openSync(wal, fs.constants.O_NONBLOCK), fs.closeSync);
     }
+
     for (const [fd, to] of [
       [file, copy],
       [log, `${copy}-wal`],
@@ -93,6 +93,7 @@ export function copyJournal(
       fs.copyFileSync(`/dev/fd/${fd}`, to, fs.constants.COPYFILE_FICLONE);
       fs.chmodSync(to, 0o600);
     }
+
     // The file and its write-ahead log fit together only if no checkpoint happened in between.
     if (fs.fstatSync(file).mtimeMs === before) return copy;
   }
@@ -108,12 +109,13 @@ export async function withJournalFile<Result>(
   access: Access,
   use: (journal: Journal) => Result | Promise<Result>,
 ): Promise<Result> {
-  using cleanup = new DisposableStack();
+  using cleanup = new Cleanup();
   const path =
     access === 'read'
       ? copyJournal(shownPath, cleanup, { ifUnlocked: true })
       : cleanup.use(actAsOwner(shownPath)).path;
   if (access === 'write') openChecked(path, shownPath, cleanup);
+
   try {
     const journal = openJournal({ path, clock: systemClock });
     cleanup.defer(() => journal.close());

@@ -12,12 +12,11 @@ import {
 import { databaseOf } from '../../storage/journal/journal.sqlite.ts';
 import { storedFormerPaths } from '../../storage/orphans/outline.ts';
 import { actAsOwner, prepareToActAsOwner } from './act-as-owner.ts';
-import type { Invocation, Run } from '../../../cli/command.ts';
-import { cliError } from '../../../cli/errors.ts';
+import type { Invocation, Run } from '../command.ts';
+import { commandError } from '../errors.ts';
 import { withJournalFile, type Access } from './journal-file.ts';
 import { age } from '../output/format.ts';
 import { table } from '../output/table.ts';
-import { appCaller } from '../../../cli/commands/cluster/app-client.ts';
 
 export const ls: Run = async ({ args, out }) => {
   const rows = await withJournalFile(args['file'] ?? '', 'read', (journal) => {
@@ -52,7 +51,7 @@ export const restore: Run = async ({ args, out }) => {
     restoreState(journal, storedFormerPaths(databaseOf(journal)).toStored(path), Date.now()),
   );
   if (!isRestored)
-    throw cliError(
+    throw commandError(
       'MESH_ERR_CLI_INPUT',
       `Cannot restore ${path}: ${file} has no quarantined snapshot of it.`,
       {
@@ -87,7 +86,7 @@ export function callJournal(file: string, [name, ...args]: readonly unknown[], m
   const method = String(name) as keyof JournalOperations;
   const use = async (operations: JournalOperations): Promise<unknown> => {
     if (Object.hasOwn(operations, method)) return Reflect.apply(operations[method], null, args);
-    throw cliError('MESH_ERR_CLI_USAGE', `There is no method named ${method}.`);
+    throw commandError('MESH_ERR_CLI_USAGE', `There is no method named ${method}.`);
   };
   const access = method === 'show' || method === 'retry' ? 'read' : 'write';
   return mayLock ? operate(file, access, use) : use(journalClient(file));
@@ -98,9 +97,9 @@ function readTarget(invocation: Invocation, names = ['PATH']) {
   const { operands } = invocation;
   const file = operands.at(-names.length - 1);
   const [path = '', edited = ''] = operands.slice(-names.length);
-  const callApp = appCaller(invocation, file);
+  const callApp = invocation.appCaller?.(file);
   if (operands.length < names.length + (callApp ? 0 : 1))
-    throw cliError('MESH_ERR_CLI_USAGE', `Specify FILE or --app NAME, and ${names.join(' ')}.`);
+    throw commandError('MESH_ERR_CLI_USAGE', `Specify FILE or --app NAME, and ${names.join(' ')}.`);
   if (!callApp) prepareToActAsOwner(file ?? '');
 
   const call = (...args: unknown[]) =>
@@ -121,7 +120,7 @@ export const retry: Run = async (invocation) => {
   const { path, operations } = readTarget(invocation);
   const result = await operations.retry(path);
   if (!result.isStarted && !result.replayed)
-    throw cliError(
+    throw commandError(
       'MESH_ERR_CLI_INPUT',
       `Cannot retry ${path}: it has finished, or no running program has it.`,
       {
@@ -142,7 +141,7 @@ export const repair: Run = async (invocation) => {
   try {
     actor = { ...JSON.parse(await readFile(edited, 'utf8')) };
   } catch (cause) {
-    throw cliError(
+    throw commandError(
       'MESH_ERR_CLI_INPUT',
       `Cannot repair ${path} from ${edited}: ${errorMessage(cause)}.`,
       {

@@ -1,38 +1,17 @@
 import { writeFile, readFile } from 'node:fs/promises';
 import { extname } from 'node:path';
 import type { AnyStateMachine } from 'xstate';
-import {
-  MACHINES,
-  findMachine,
-  looksLikePath,
-  modelOf,
-  moduleOf,
-} from '../../../built-in-machines/catalog.ts';
-import { chartOf, statesOf, type Chart } from '../../charts/chart.ts';
+import { chartOf, type Chart } from '../../charts/chart.ts';
 import type { Acceptable, Finding, Migrate } from '../../testing/releases/check-release.ts';
 import { chartError } from '../../charts/errors.ts';
 import { postgresJournal } from '../../storage/postgres/postgres-journal.ts';
-import type { Run, Invocation } from '../../../cli/command.ts';
-import { cliError } from '../../../cli/errors.ts';
+import type { Run, Invocation } from '../command.ts';
+import { commandError } from '../errors.ts';
 import { text } from '../option-values.ts';
 import { table } from '../output/table.ts';
-
-/** Lists the state machines that are built into this package. */
-export const ls: Run = async ({ out }) => {
-  const rows = await Promise.all(
-    Object.entries(MACHINES).map(async ([name, { summary, load }]) => {
-      const states = [...statesOf(chartOf(await load()).root)];
-      const transitions = states.flatMap((state) => state.transitions).length;
-      return { name, states: states.length - 1, transitions, summary };
-    }),
-  );
-  out.data(rows, (rows) =>
-    table(
-      ['name', 'states', 'transitions', 'purpose'],
-      rows.map((row) => [row.name, row.states, row.transitions, row.summary]),
-    ),
-  );
-};
+import { loadMachine, looksLikePath, modelOf, moduleOf } from './modules.ts';
+import { storageType } from '../../storage/location.ts';
+import { Cleanup } from '../journal/cleanup.ts';
 
 type Format = 'json' | 'mermaid' | 'svg';
 
@@ -55,17 +34,18 @@ const FORMATS: Readonly<Record<Format, (chart: Chart) => Promise<string>>> = {
 /** Draws a statechart without a browser. */
 export const graph: Run = async (invocation) => {
   const { args, options, out } = invocation;
-  const machine = await findMachine(args['machine'] ?? '');
+  const machine = await loadMachine(invocation, args['machine'] ?? '');
   const path = text(options['out']);
   const format = formatOf(invocation, path);
   const chart = format === 'json' ? await withRecords(machine, invocation) : chartOf(machine);
   const picture = await FORMATS[format](chart);
+
   if (path === undefined) {
     out.text(picture);
     return;
   }
   await writeFile(path, picture).catch((cause: unknown) => {
-    throw cliError('MESH_ERR_CLI_OUTPUT', `Cannot write the statechart to ${path}.`, { cause });
+    throw commandError('MESH_ERR_CLI_OUTPUT', `Cannot write the statechart to ${path}.`, { cause });
   });
   out.data({ machine: machine.id, format, path }, () => path);
   out.note(`Saved the statechart of ${machine.id} to ${path}.`);
@@ -95,24 +75,19 @@ function formatOf({ options, out }: Invocation, path: string | undefined): Forma
 }
 
 /** Reports how a new release of a machine affects the actors stored by the old release. */
-export const check: Run = async ({ args, options, out }) => {
+export const check: Run = async (invocation) => {
   const { checkRelease } = await import('../../testing/releases/check-release.ts');
   const { readChart } = await import('../../testing/releases/read-chart.ts');
-  const { isControlledByOtherUser } = await import('../journal/act-as-owner.ts');
-  const { copyJournal } = await import('../journal/journal-file.ts');
+  const { args, options, out } = invocation;
   const file = args['old'] ?? '';
-  const [migrate, journal, schema] = ['migrate', 'journal', 'schema'].map((name) =>
-    text(options[name]),
-  );
+  const migrate = text(options['migrate']);
   const accept = acceptedIn(options);
-  if (journal === '' || (journal === undefined && (schema ?? options['path']) !== undefined))
-    throw cliError('MESH_ERR_CLI_USAGE', '--journal needs a SQLite file or a postgres:// URL.');
-  using cleanup = new DisposableStack();
-  const isAppJournal =
-    journal !== undefined && !journal.includes('://') && isControlledByOtherUser(journal);
-  const location = isAppJournal ? copyJournal(journal, cleanup) : journal;
+
+  using cleanup = new Cleanup();
+  const journal = await journalToCheck(options, cleanup);
   const chart = readChart(file, await read(file));
-  const machine = await findMachine(args['new'] ?? '');
+  const machine = await loadMachine(invocation, args['new'] ?? '');
+
   const { isOk, findings, warnings, states, stored, needsNewVersion } = await checkRelease(
     chart,
     machine,
@@ -121,12 +96,11 @@ export const check: Run = async ({ args, options, out }) => {
       version: text(options['resumeVersion']),
       input: (await modelIn(options))?.input,
       accept,
-      journal: schema === undefined ? location : postgresJournal({ url: journal ?? '', schema }),
+      journal,
       path: text(options['path']),
     },
   );
-  const lost = states.filter(({ canContinue }) => !canContinue);
-  const details = { states: lost, findings, needsNewVersion };
+
   if (!chart.saved)
     out.note(
       `${file} has no sample records, so only its state names were checked. Regenerate it with \`mesh machine graph\`.`,
@@ -134,12 +108,16 @@ export const check: Run = async ({ args, options, out }) => {
   if (journal !== undefined) out.note(`Stored actors of ${machine.id} checked: ${stored}.`);
   for (const warning of warnings)
     out.note(`Warning: ${warning.what} (${warning.stored} stored, such as ${warning.sample}).`);
+
+  const lost = states.filter(({ canContinue }) => !canContinue);
+  const details = { states: lost, findings, needsNewVersion };
   if (lost.length > 0)
     throw chartError(
       'MESH_ERR_CHART_STRANDED',
       `${machine.id} cannot continue from ${lost.length} of ${states.length} saved states:\n${formatFindings(findings)}`,
       { details },
     );
+
   if (needsNewVersion)
     out.note(
       "Increase the machine's version. Otherwise a process of the old release would undo these changes.",
@@ -154,21 +132,38 @@ export const check: Run = async ({ args, options, out }) => {
       `${machine.id} changes the timers or invocations of saved actors:\n${formatFindings(findings)}`,
       { details },
     );
+
   const summary = `${machine.id} can continue from all ${states.length} saved states.`;
   out.data(states, () =>
     findings.length > 0 ? `${formatFindings(findings)}\n${summary}` : summary,
   );
 };
 
+/** Root checks a copy of a file that another user controls. The copy exists until `cleanup` runs. */
+async function journalToCheck(options: Invocation['options'], cleanup: Cleanup) {
+  const journal = text(options['journal']);
+  const schema = text(options['schema']);
+  if (journal === '' || (journal === undefined && (schema ?? options['path']) !== undefined))
+    throw commandError('MESH_ERR_CLI_USAGE', '--journal needs a SQLite file or a postgres:// URL.');
+
+  if (journal === undefined) return undefined;
+  if (schema !== undefined) return postgresJournal({ url: journal, schema });
+  if (storageType(journal) === 'postgres') return journal;
+
+  const { isControlledByOtherUser } = await import('../journal/act-as-owner.ts');
+  const { copyJournal } = await import('../journal/journal-file.ts');
+  return isControlledByOtherUser(journal) ? copyJournal(journal, cleanup) : journal;
+}
+
 function acceptedIn(options: Invocation['options']): (Acceptable | 'stranded')[] {
-  const given = text(options['accept'])?.split(',') ?? [];
-  const wrong = given.find((type) => !['ends', 'begins', 'shifts', 'stranded'].includes(type));
+  const accepted = text(options['accept'])?.split(',') ?? [];
+  const wrong = accepted.find((type) => !['ends', 'begins', 'shifts', 'stranded'].includes(type));
   if (wrong !== undefined)
-    throw cliError(
+    throw commandError(
       'MESH_ERR_CLI_USAGE',
       `--accept must be ends, begins, shifts or stranded, got ${wrong}.`,
     );
-  return given as Acceptable[];
+  return accepted as Acceptable[];
 }
 
 const formatFindings = (findings: readonly Finding[]): string =>
@@ -190,8 +185,8 @@ const read = (path: string): Promise<string> =>
 
 async function migrationOf(name: string): Promise<Migrate> {
   const [path = '', wanted = 'migrate'] = name.split('#');
-  const found = (await moduleOf(name, path))[wanted];
-  if (typeof found === 'function') return found as Migrate;
+  const migration = (await moduleOf(name, path))[wanted];
+  if (typeof migration === 'function') return migration as Migrate;
   throw chartError(
     'MESH_ERR_CHART_MODULE',
     `Cannot find the migration in ${name}: it exports no function named ${wanted}.`,

@@ -1,13 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { AnyStateMachine } from 'xstate';
-import {
-  MACHINES,
-  builtInModels,
-  findMachine,
-  looksLikePath,
-  modelOf,
-} from '../../../built-in-machines/catalog.ts';
 import { chartOf } from '../../charts/chart.ts';
 import { writeCoverage, writeText } from '../../charts/coverage.ts';
 import { chartError } from '../../charts/errors.ts';
@@ -18,62 +11,33 @@ import type { SnapshotOptions } from '../../testing/model.types.ts';
 import { withOpenGuards, type Findings } from '../../testing/search/search-machine.ts';
 import { testModels, type MachineTest } from '../../testing/test-machine.ts';
 import { homePaths } from '../../../system/home.ts';
-import type { Invocation, Run } from '../../../cli/command.ts';
-import { cliError } from '../../../cli/errors.ts';
+import type { Invocation, Run } from '../command.ts';
+import { commandError } from '../errors.ts';
 import { count, text } from '../option-values.ts';
-import { table } from '../output/table.ts';
+import { loadMachine, looksLikePath, modelOf } from './modules.ts';
 
 /** Explores a machine's whole state graph without running its effects. */
 export const run: Run = async (invocation) => {
-  const { args, options, out } = invocation;
-  const name = args['machine'];
-  if (options['update'] === true && !options['snapshot'])
-    throw cliError('MESH_ERR_CLI_USAGE', '--update needs --snapshot FILE.');
-  if (options['all'] === true) return testAll(invocation);
-  if (name === undefined)
-    throw cliError('MESH_ERR_CLI_USAGE', 'Specify a machine, or --all for every built-in machine.');
-  const { facts, tested } = await testOne(invocation, name);
+  const { args, out } = invocation;
+  assertUpdatable(invocation);
+  const { facts, tested } = await testOne(invocation, args['machine'] ?? '');
   out.data(facts, () => formatSummary(tested, facts.covered, facts.file ?? undefined));
 };
 
-/** Tests every built-in machine, even after a failure, and then throws the first error. */
-async function testAll(invocation: Invocation): Promise<void> {
-  const { args, options, out, home } = invocation;
-  if (
-    (args['machine'] ?? options['model'] ?? options['snapshot'] ?? text(options['coverage'])) !==
-    undefined
-  )
-    throw cliError(
-      'MESH_ERR_CLI_USAGE',
-      '--all cannot be combined with a machine, --model, --snapshot or a coverage file.',
-    );
-  const saving = { ...invocation, options: { ...options, coverage: true } };
-  const rows = [];
-  const errors: unknown[] = [];
-  for (const name of Object.keys(MACHINES))
-    try {
-      rows.push((await testOne(saving, name)).facts);
-    } catch (error) {
-      errors.push(error);
-    }
-  if (errors.length > 0) throw errors[0];
-  out.data(rows, (rows) =>
-    table(
-      ['machine', 'states', 'steps', 'transitions taken'],
-      rows.map((row) => [row.machine, row.states, row.steps, `${row.covered} of ${row.total}`]),
-    ),
-  );
-  out.note(
-    `Saved the coverage in ${homePaths(home).coverage}. To see it, run \`mesh inspect\` and choose Actors > Machines > Coverage.`,
-  );
+export function assertUpdatable({ options }: Invocation): void {
+  if (options['update'] === true && !options['snapshot'])
+    throw commandError('MESH_ERR_CLI_USAGE', '--update needs --snapshot FILE.');
 }
 
 /** Tests a machine and saves its coverage. Throws if a step fails or the coverage is too low. */
-async function testOne(invocation: Invocation, name: string) {
+export async function testOne(invocation: Invocation, name: string) {
   const min = count(invocation, 'min', { min: 0, max: 100 }) ?? 0;
-  const machine = await findMachine(name);
-  const wanted = text(invocation.options['model']);
-  const models = await (wanted === undefined ? builtInModels(name) : modelOf(wanted));
+  const machine = await loadMachine(invocation, name);
+  const modelName = text(invocation.options['model']);
+  const models = await (modelName === undefined
+    ? invocation.catalog?.builtInModels(name)
+    : modelOf(modelName));
+
   const guessing = [models ?? {}].flat().map((model) => ({ ...model, guess: true }));
   const behaviourFile = text(invocation.options['snapshot']);
   const searches = new Map<AnyModel, Findings>();
@@ -81,9 +45,11 @@ async function testOne(invocation: Invocation, name: string) {
     behaviourFile === undefined
       ? testModels(machine, invocation.options['guess'] === true ? guessing : models, 'failures')
       : testModels(machine, models ?? {}, 'certain', searches);
+
   const file = coverageFile(invocation, tested.machine);
   if (file?.endsWith('.info')) await writeText(file, await tracefileOf(name, machine, tested));
   else if (file !== undefined) await writeCoverage(file, tested.coverage);
+
   const [failure] = tested.failures;
   if (failure !== undefined)
     throw chartError(

@@ -1,6 +1,5 @@
 /** Formats values for display. */
 import { byteCount, counted } from '../../../../machines/kernel/quantities.ts';
-import type { OutputFailure } from '../../../system/log-output.ts';
 
 export { shortDigest } from '../../../../machines/kernel/ids.ts';
 export { byteCount, counted };
@@ -23,16 +22,9 @@ export function duration(ms: number): string {
   return next === undefined || rest === 0 ? first : `${first} ${String(rest)}${next[0]}`;
 }
 
-/** Describes why a mesh cannot write its own log. */
-export const formatLogFailure = ({ code, sinceMs, linesLost }: OutputFailure): string =>
-  `its log could not be written for ${age(sinceMs, Date.now())} (${code}), ${counted(linesLost, 'line')} lost`;
-
 /** Formats the time elapsed since an RFC 3339 timestamp or a Unix time in milliseconds. */
 export const age = (since: string | number, nowMs: number): string =>
   duration(nowMs - (typeof since === 'string' ? Date.parse(since) : since));
 
 /** Quotes text as a single shell word. */
 export const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`;
-
-/** Formats an app's state for display. JSON output keeps the raw value. */
-export const formatAppState = (state: string): string => state.replaceAll('_', ' ');

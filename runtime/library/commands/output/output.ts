@@ -7,7 +7,7 @@ import {
   plainText,
   plainValue,
 } from '../../../../machines/kernel/terminal-text.ts';
-import { asCoded } from '../../../deploy/errors.ts';
+import { asCoded } from '../errors.ts';
 import { stderrOutput } from '../../../system/log-output.ts';
 
 export type ProgressMode = 'auto' | 'tty' | 'plain' | 'quiet';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { CodedError } from '../../../../../machines/kernel/coded-error.ts';
-import { asCoded } from '../../../../../runtime/deploy/errors.ts';
+import { asCoded } from '../../../../../runtime/library/commands/errors.ts';
 import { runScript } from '../../../../support/script.ts';
 
 const OUTPUT = new URL('../../../../../runtime/library/commands/output/output.ts', import.meta.url)

@@ -1,0 +1,45 @@
+/** Loads the machines and test models that a command line names. */
+import type { AnyStateMachine } from 'xstate';
+import { chartError } from '../../charts/errors.ts';
+import { loadModule, machinesOfModule } from '../../charts/load-module.ts';
+import type { ModelOptions } from '../../testing/model-paths.ts';
+import type { Invocation } from '../command.ts';
+
+/** Whether `name` is a module path rather than the name of a built-in machine. */
+export const looksLikePath = (name: string): boolean => /\/|\.[cm]?[jt]sx?(#|$)/.test(name);
+
+/** Throws MESH_ERR_CHART_UNKNOWN or MESH_ERR_CHART_MODULE. */
+export async function loadMachine({ catalog }: Invocation, name: string): Promise<AnyStateMachine> {
+  if (catalog) return catalog.findMachine(name);
+  if (looksLikePath(name)) return machineOfModule(name);
+  throw chartError('MESH_ERR_CHART_UNKNOWN', `Cannot find the machine ${name}: it is not a path.`);
+}
+
+export async function machineOfModule(name: string): Promise<AnyStateMachine> {
+  const machines = await machinesOfModule(name);
+  const [first, ...others] = machines.values();
+  if (first !== undefined && others.length === 0) return first;
+  const names = [...machines.keys()].join(', ');
+  throw chartError('MESH_ERR_CHART_MODULE', `${name} has several machines: ${names}.`);
+}
+
+/** Returns a module's exports. Its code runs, but its trees do not start. Throws MESH_ERR_CHART_MODULE. */
+export const moduleOf = async (name: string, path: string): Promise<Record<string, unknown>> =>
+  (await loadModule(name, path)).exports;
+
+/**
+ * Loads a test model from `MODULE#EXPORT`, or from the module's default or only export. Throws
+ * MESH_ERR_CHART_MODULE.
+ */
+export async function modelOf(name: string): Promise<Partial<ModelOptions<AnyStateMachine>>> {
+  const [path = '', wanted] = name.split('#');
+  const exports = await moduleOf(name, path);
+  const [only, ...others] = Object.values(exports);
+  const model = exports[wanted ?? 'default'] ?? (wanted || others.length > 0 ? undefined : only);
+  if (typeof model === 'object' && model !== null) return model;
+  throw chartError(
+    'MESH_ERR_CHART_MODULE',
+    `Cannot find a model in ${name}: there is no ${wanted ?? 'default export'}.`,
+    { hint: 'Export the model and specify it, as in `--model ./door.model.ts#doorModel`.' },
+  );
+}
