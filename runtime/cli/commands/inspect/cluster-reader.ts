@@ -25,8 +25,8 @@ import { callJournal } from '../../../library/commands/journal/journal.ts';
 async function problemsOf(cluster: ClusterClient): Promise<string[][]> {
   const { supervisors, held: suspended } = await cluster.overview();
   const formatPath = (path: unknown) => plainText(String(path).slice(0, 200));
-  const unowned = supervisors.filter((one) => one.unowned > 0);
-  const slots = unowned.reduce((sum, one) => sum + Number(one.unowned as unknown), 0);
+  const unowned = supervisors.filter((supervisor) => supervisor.unowned > 0);
+  const slots = unowned.reduce((sum, supervisor) => sum + Number(supervisor.unowned as unknown), 0);
   const [first] = suspended.newest;
   return [
     slots > 0 && [
@@ -37,7 +37,7 @@ async function problemsOf(cluster: ClusterClient): Promise<string[][]> {
       'suspended',
       `${counted(Number(suspended.count as unknown), 'suspended actor')}, such as ${formatPath(first?.path)}`,
     ],
-  ].filter((one) => one !== false);
+  ].filter((problem) => problem !== false);
 }
 
 let hasDropped = false;
@@ -63,6 +63,7 @@ async function handleCall(call: ReaderCall): Promise<unknown> {
   if (file) process.env['TMPDIR'] = volume;
   if (file && !existsSync('/dev/fd')) symlinkSync('/proc/self/fd', '/dev/fd');
   dropPrivileges(call, file);
+
   if (file && method === 'journal') return callJournal(file, args, mayLock);
   const invocation = {
     args: { journal: url ?? file, file },
@@ -81,6 +82,7 @@ async function handleCall(call: ReaderCall): Promise<unknown> {
       args[0] === 'detailed' ? result : result.actors,
     );
   if (method === 'restore') return restoreIn(invocation, String(args[0]));
+
   const access = /^(?:pause|resume|retry|delete|repair|replay|order)$/.test(method)
     ? 'write'
     : 'read';

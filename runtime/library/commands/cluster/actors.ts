@@ -26,7 +26,7 @@ export function filterOf(invocation: Invocation): ActorFilter | undefined {
     isHeld: suspended === true || undefined,
     olderThanMs: milliseconds(invocation, 'olderThan', AGE_MS_MAX),
   };
-  return Object.values(filter).some((one) => one !== undefined) ? filter : undefined;
+  return Object.values(filter).some((value) => value !== undefined) ? filter : undefined;
 }
 
 async function supervisorsOf(
@@ -34,8 +34,8 @@ async function supervisorsOf(
   { options }: Invocation,
   field?: string,
 ): Promise<string[]> {
-  const given = text(options['supervisor']);
-  if (given !== undefined) return [given];
+  const selected = text(options['supervisor']);
+  if (selected !== undefined) return [selected];
 
   const releases = field === undefined ? [] : await cluster.releases();
   let indexed = releases.filter(({ fields }) => fields?.includes(field ?? ''));
@@ -65,13 +65,14 @@ export const count: Run = (invocation) => {
   return withCluster(invocation, async (cluster) => {
     const rows = [];
     for (const supervisor of await supervisorsOf(cluster, invocation))
-      for (const one of await cluster.count(supervisor, filter)) rows.push({ supervisor, ...one });
+      for (const group of await cluster.count(supervisor, filter))
+        rows.push({ supervisor, ...group });
     const head = ['supervisor', 'state', 'actors', 'suspended'];
-    print(invocation, rows, 'No actor matches.', head, (one) => [
-      one.supervisor,
-      one.state,
-      one.actors,
-      one.held,
+    print(invocation, rows, 'No actor matches.', head, (group) => [
+      group.supervisor,
+      group.state,
+      group.actors,
+      group.held,
     ]);
   });
 };
@@ -95,12 +96,18 @@ export function listActors(invocation: Invocation): Promise<void> {
     for (const supervisor of await supervisorsOf(cluster, invocation, field))
       if (rows.length < limit)
         rows.push(...(await cluster.list(supervisor, { ...page, limit: limit - rows.length })));
-    print(invocation, rows, 'No actor matches.', ['actor', 'state', 'for', 'suspended'], (one) => [
-      one.path,
-      one.state,
-      one.sinceMs === null ? '-' : age(one.sinceMs, Date.now()),
-      one.heldReason ?? '-',
-    ]);
+    print(
+      invocation,
+      rows,
+      'No actor matches.',
+      ['actor', 'state', 'for', 'suspended'],
+      (actor) => [
+        actor.path,
+        actor.state,
+        actor.sinceMs === null ? '-' : age(actor.sinceMs, Date.now()),
+        actor.heldReason ?? '-',
+      ],
+    );
     if (rows.length === limit)
       invocation.out.note(`For the next page, add --after ${shellWord(rows.at(-1)?.path ?? '')}`);
   });
@@ -113,12 +120,12 @@ export const deadLetters: Run = (invocation) => {
   return withCluster(invocation, async (cluster) => {
     const rows = await cluster.deadLetters(invocation.args['path'] ?? '', page);
     const head = ['number', 'actor', 'event', 'age', 'reason'];
-    print(invocation, rows, 'No dead letter matches.', head, (one) => [
-      one.seq,
-      one.path,
-      one.event.type,
-      duration(one.ageMs),
-      one.reason,
+    print(invocation, rows, 'No dead letter matches.', head, (letter) => [
+      letter.seq,
+      letter.path,
+      letter.event.type,
+      duration(letter.ageMs),
+      letter.reason,
     ]);
     if (rows.length === limit)
       invocation.out.note(`For the next page, add --after ${rows.at(-1)?.seq}`);
@@ -168,10 +175,10 @@ const listSteps: Run = (invocation) =>
     const steps = await cluster.history(invocation.args['path'] ?? '');
     const none =
       'The actor has no history. Set `resume.history` in its child spec to record it, or read its event log with --log.';
-    print(invocation, steps, none, ['time', 'event', 'state'], (one) => [
-      new Date(one.atMs).toISOString(),
-      one.event,
-      one.state,
+    print(invocation, steps, none, ['time', 'event', 'state'], (step) => [
+      new Date(step.atMs).toISOString(),
+      step.event,
+      step.state,
     ]);
   });
 
@@ -206,12 +213,13 @@ const commandOf =
     if (filter && filter.state === undefined && !filter.isHeld)
       throw commandError('MESH_ERR_CLI_USAGE', '--older-than also needs --state or --suspended.');
     if (filter && verb === 'resume') Object.assign(filter, { isHeld: true });
+
     return withCluster(
       invocation,
       async (cluster) => {
         if (filter) {
           const total = (await cluster.count(path, filter)).reduce(
-            (sum, one) => sum + one.actors,
+            (sum, group) => sum + group.actors,
             0,
           );
           assertConfirmed(invocation, verb, total, 'actor');
@@ -228,6 +236,17 @@ export const resume = commandOf('resume', 'Resumed');
 export const retry = commandOf('retry', 'Retried');
 export const remove = commandOf('delete', 'Deleted');
 
+async function countDeadLetters(cluster: ClusterClient, path: string, filter: ActorFilter) {
+  let total = 0;
+  let after = 0;
+  for (;;) {
+    const page = await cluster.deadLetters(path, { ...filter, after, limit: BATCH_MAX });
+    total += page.length;
+    if (page.length < BATCH_MAX) return total;
+    after = page.at(-1)?.seq ?? 0;
+  }
+}
+
 export const replay: Run = (invocation) => {
   const { target = '' } = invocation.args;
   const filter = filterOf(invocation) ?? (invocation.options['all'] === true ? {} : undefined);
@@ -235,17 +254,14 @@ export const replay: Run = (invocation) => {
     invocation,
     async (cluster) => {
       if (filter && invocation.options['yes'] !== true) {
-        let [total, after] = [0, 0];
-        for (let isFull = true; isFull;) {
-          const page = await cluster.deadLetters(target, { ...filter, after, limit: BATCH_MAX });
-          total += page.length;
-          after = page.at(-1)?.seq ?? 0;
-          isFull = page.length === BATCH_MAX;
-        }
+        const total = await countDeadLetters(cluster, target, filter);
         assertConfirmed(invocation, 'replay', total, 'dead letter');
       }
-      const one = /^\d+$/.test(target) ? Number(target) : target;
-      const result = await cluster.replay(filter ? { ...filter, supervisor: target } : one);
+
+      const numberOrPath = /^\d+$/.test(target) ? Number(target) : target;
+      const result = await cluster.replay(
+        filter ? { ...filter, supervisor: target } : numberOrPath,
+      );
       report(invocation, result, 'Replayed', 'dead letter');
     },
     filter ? accessOf(invocation) : 'write',
@@ -255,6 +271,7 @@ export const replay: Run = (invocation) => {
 export const repair: Run = async (invocation) => {
   const { path = '', file = '' } = invocation.args;
   prepareToActAsOwner(locationOf(invocation));
+
   let edited: Repair & { readonly path?: string };
   try {
     edited = { ...JSON.parse(await readFile(file, 'utf8')) };
@@ -268,6 +285,7 @@ export const repair: Run = async (invocation) => {
       },
     );
   }
+
   const { rev, snapshot } = edited;
   await withCluster(
     invocation,

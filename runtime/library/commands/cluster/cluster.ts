@@ -32,11 +32,12 @@ export const ls: Run = (invocation) => {
     if (key === undefined) return listActors(invocation);
     throw commandError('MESH_ERR_CLI_USAGE', '--find cannot be combined with filters or paging.');
   }
+
   return withCluster(invocation, async (cluster) => {
     if (typeof key === 'string') {
-      const found = await cluster.find(key);
-      if (found.length === 0) out.note(`No key starts with ${key}.`);
-      if (found.length > 0 || out.json) out.data(found, formatActors);
+      const actors = await cluster.find(key);
+      if (actors.length === 0) out.note(`No key starts with ${key}.`);
+      if (actors.length > 0 || out.json) out.data(actors, formatActors);
     } else {
       const overview = await cluster.overview();
       if (overview.processes.length === 0) out.note('No process is running.');
@@ -144,8 +145,10 @@ function formatOverview(overview: ClusterOverview): string {
     count: 0,
     paths: [],
   };
+
   const section: typeof table = (head, rows) => (rows.length > 0 ? table(head, rows) : '');
   const lease = (ms: number | null) => (ms === null ? '-' : ms < 0 ? 'over' : duration(ms));
+
   return [
     section(
       ['process', 'node', 'lease', 'slots', 'awake', 'commit', 'runs'],
@@ -180,7 +183,12 @@ function formatOverview(overview: ClusterOverview): string {
     ),
     section(
       ['dead letter for', 'event', 'age', 'reason'],
-      deadLetters.newest.map((one) => [one.path, one.event.type, duration(one.ageMs), one.reason]),
+      deadLetters.newest.map((letter) => [
+        letter.path,
+        letter.event.type,
+        duration(letter.ageMs),
+        letter.reason,
+      ]),
     ),
     section(
       ['quarantined snapshot', 'age', 'reason'],

@@ -14,11 +14,13 @@ export const openRecording: Run = async (invocation) => {
   const port = count(invocation, 'port', PORTS);
   const path = args['file'] ?? '';
   const options = port === undefined ? {} : { port };
+
   const replay = /\.[cm]?[jt]sx?(#|$)/.test(path)
     ? await (await import('../../inspector/stepper/stepper.ts')).inspectMachine(path, options)
     : await (
         await import('../../inspector/inspector.ts')
       ).startReplay(await readRecording(path), options);
+
   const signals = onSignals();
   try {
     const url = replay.invite();

@@ -2,7 +2,7 @@ import { writeFile, readFile } from 'node:fs/promises';
 import { extname } from 'node:path';
 import type { AnyStateMachine } from 'xstate';
 import { chartOf, type Chart } from '../../charts/chart.ts';
-import type { Acceptable, Finding, Migrate } from '../../testing/releases/check-release.ts';
+import type { Finding, Migrate } from '../../testing/releases/check-release.ts';
 import { chartError } from '../../charts/errors.ts';
 import { postgresJournal } from '../../storage/postgres/postgres-journal.ts';
 import type { Run, Invocation } from '../command.ts';
@@ -155,15 +155,24 @@ async function journalToCheck(options: Invocation['options'], cleanup: Cleanup) 
   return isControlledByOtherUser(journal) ? copyJournal(journal, cleanup) : journal;
 }
 
-function acceptedIn(options: Invocation['options']): (Acceptable | 'stranded')[] {
+type Accepted = Exclude<Finding['type'], 'held'>;
+
+const ACCEPTABLE: Readonly<Record<Accepted, true>> = {
+  ends: true,
+  begins: true,
+  shifts: true,
+  stranded: true,
+};
+
+function acceptedIn(options: Invocation['options']): Accepted[] {
   const accepted = text(options['accept'])?.split(',') ?? [];
-  const wrong = accepted.find((type) => !['ends', 'begins', 'shifts', 'stranded'].includes(type));
+  const wrong = accepted.find((type) => !Object.hasOwn(ACCEPTABLE, type));
   if (wrong !== undefined)
     throw commandError(
       'MESH_ERR_CLI_USAGE',
       `--accept must be ends, begins, shifts or stranded, got ${wrong}.`,
     );
-  return accepted as Acceptable[];
+  return accepted as Accepted[];
 }
 
 const formatFindings = (findings: readonly Finding[]): string =>
