@@ -214,6 +214,17 @@ it('names a spec of `npm test` for each guarantee', () => {
   expect(unshown).toEqual([]);
 });
 
+it("lists every page of the manual in the README, whose table is the site's sidebar", () => {
+  const listed = linksOf(read('README.md').split('\n## Manual\n')[1]).map(({ target }) => target);
+  const pages = documents.map(({ path }) => path).filter((path) => path.startsWith('docs/'));
+  expect(pages.filter((path) => !listed.includes(path))).toEqual([]);
+});
+
+it('gives each release in the changelog a date', () => {
+  for (const heading of read('CHANGELOG.md').match(/^## (?!Unreleased$).*/gm))
+    expect(heading).toMatch(/^## \d+\.\d+\.\d+ - \d{4}-\d\d-\d\d$/);
+});
+
 it('quotes the tutorial on live actors in the README', () => {
   const excerpt = blocksOf(read('README.md')).find(({ path }) => path === 'server.js');
   const lines = excerpt.text.split('\n').map((line) => line.replace(/;$| \/\/.*/, '').trim());

@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: ${{ fromJSON(github.event_name == 'schedule' && '["nightly", "bundle"]' || '["test", "scenarios 1/2", "scenarios 2/2", "month"]') }}
+        job: ${{ fromJSON(github.event_name == 'schedule' && '["nightly", "bundle"]' || '["docs", "test", "scenarios 1/2", "scenarios 2/2", "month"]') }}
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
