@@ -1,5 +1,6 @@
 /** Derives the options of `exploreTree` from a literal spec. */
 import type { AnyEventObject, PromiseActorLogic } from 'xstate';
+import type { CallAttempt } from '../../../../supervisor/calls/call-state.ts';
 import type { TreeSpec } from '../../../../supervisor/index.ts';
 import type {
   ActorsOf,
@@ -12,9 +13,9 @@ import type {
   ExploredActor,
   ExploredState,
   ExploreOptions,
+  Outcome,
   OutsideEvent,
   SendFromOutside,
-  StandIn,
 } from './explore.types.ts';
 
 type ByName<Value> = Readonly<Record<string, Value>>;
@@ -75,8 +76,8 @@ export type SuggestedOptions<Spec extends TreeSpec, World> = Options<
   },
   | ArrivalAt<Spec>
   | { readonly to: string & {}; readonly event: { type: string & {} } & ExploredActor['context'] },
-  ByName<ByName<StandIn<World>>> & {
-    readonly [Name in EffectsOf<Spec>['src']]?: ByName<StandIn<World>>;
+  ByName<ByName<Outcome<World>>> & {
+    readonly [Name in EffectsOf<Spec>['src']]?: ByName<Outcome<World>>;
   }
 >;
 
@@ -103,7 +104,7 @@ export type ExploreOptionsOf<Spec extends TreeSpec, World = Record<string, never
     readonly [
       Effect in EffectsOf<Spec> as Effect['src']
     ]?: Effect['logic'] extends PromiseActorLogic<infer Output, infer Input, infer _Emitted>
-      ? ByName<(world: World, input: Input, send: SendFromOutside) => Output>
+      ? ByName<(world: World, input: Input, send: SendFromOutside, call: CallAttempt) => Output>
       : never;
   }
 >;
