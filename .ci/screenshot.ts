@@ -1,7 +1,7 @@
 // Takes the screenshots for the documentation from a real mesh in a real Chromium: `npm run
 // screenshot`. The run takes 15 minutes so that the graphs have data. The mesh uses a temporary
 // state directory. With `--only-flows`, the script takes just flows.webp, in a few seconds. With
-// `--only-library`, it takes just coverage.webp and chat.webp, which need no mesh. `--skip-apps`
+// `--only-library`, it takes just the pictures that need no mesh. `--skip-apps`
 // leaves out apps.webp, which takes nearly all the time.
 import { spawn, type ChildProcessByStdio } from 'node:child_process';
 import { once } from 'node:events';
@@ -16,6 +16,7 @@ import {
 import { Agent, get } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { parseArgs } from 'node:util';
 import { execa } from 'execa';
@@ -24,6 +25,7 @@ import { startTree } from '../runtime/index.ts';
 import { checkoutMachine } from '../specs/examples/checkout/checkout.machine.ts';
 import { launchBrowser, openPage } from '../specs/support/browser.ts';
 import { blocksOf } from '../specs/support/docs/markdown.ts';
+import { share, signUp, startRun, untilIdle } from '../specs/support/live/desk-page.ts';
 import { ROOT } from './manifest.ts';
 
 const { values: flags, positionals } = parseArgs({
@@ -45,6 +47,7 @@ const COVERAGE_SIZE = { width: 900, height: 500 };
 const CHAT_SIZE = { width: 250, height: 180 };
 const CHART_SIZE = { width: 660, height: 404 };
 const SHEET_SIZE = { width: 992, height: 464 };
+const EXAMPLE_SIZE = { width: 1040, height: 600 };
 const CHAT_PACKAGES = 'hono @hono/node-server zod esbuild react react-dom @xstate/react';
 const TRAFFIC_MS = 12 * 60_000;
 /** The final part of the traffic period, during which one app crashes. */
@@ -288,6 +291,50 @@ async function takeChat(browser: Browser, cwd: string): Promise<void> {
   await take(sheet, 'chat.webp');
 }
 
+async function composeExample(browser: Browser, url: string): Promise<Page> {
+  const { page } = await openPage(url, browser, { viewport: EXAMPLE_SIZE });
+  const { page: guest } = await openPage(url, browser);
+  await signUp(page, 'ann');
+  await signUp(guest, 'bob');
+
+  for (const prompt of ['What can you do?', 'Where is order 1017?']) {
+    await startRun(page, prompt);
+    await untilIdle(page);
+  }
+  await startRun(page, 'Write the weekly report');
+  await startRun(page, 'The teapot arrived broken. Refund order 1042.');
+
+  await share(page, 'bob');
+  await guest.goto(page.url());
+  await page.locator('.presence').getByLabel('bob').waitFor();
+  await page.getByRole('button', { name: 'Approve' }).waitFor();
+  await page.getByRole('heading').click();
+  return page;
+}
+
+async function takeExample(browser: Browser, folder: string): Promise<void> {
+  const running = spawn('npm', ['run', '-s', 'example'], {
+    cwd: ROOT,
+    env: {
+      ...process.env,
+      PORT: '0',
+      MESH_DATA_DIR: folder,
+      MODEL_URL: undefined,
+      SHOP_URL: undefined,
+    },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  try {
+    for await (const line of createInterface({ input: running.stdout })) {
+      const [, url] = /^page +(\S+)/.exec(line) ?? [];
+      if (url) return await take(await composeExample(browser, url), 'agent-service.webp');
+    }
+    throw new Error('The example application exited before it printed its address.');
+  } finally {
+    running.kill();
+  }
+}
+
 async function takeMesh(browser: Browser): Promise<void> {
   const command = [MESH, 'dev', '--ephemeral', '--port', '0', '--allow-send'];
   const running = spawn(process.execPath, command, { stdio: ['ignore', 'ignore', 'pipe'] });
@@ -317,5 +364,6 @@ if (!flags['only-flows']) {
   using folder = mkdtempDisposableSync(join(tmpdir(), 'screenshot-'));
   await takeCoverage(browser, folder.path);
   await takeChat(browser, folder.path);
+  await takeExample(browser, folder.path);
 }
 if (!flags['only-library']) await takeMesh(browser);

@@ -14,6 +14,8 @@ async function typeErrors(folder: string, include: string[], options): Promise<s
     target: 'esnext',
     module: 'nodenext',
     types: ['node'],
+    jsx: 'react-jsx',
+    jsxImportSource: 'preact',
     allowImportingTsExtensions: true,
     skipLibCheck: true,
     noEmit: true,

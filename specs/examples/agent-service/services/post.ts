@@ -1,0 +1,48 @@
+/** One request to an outside service. It has no retries or timeout, because the tree adds those. */
+import { settings } from '../settings.ts';
+import { simulator } from '../simulator/simulator.ts';
+
+const SERVICES = {
+  model: { url: settings.MODEL_URL, apiKey: settings.MODEL_API_KEY },
+  shop: { url: settings.SHOP_URL, apiKey: settings.SHOP_API_KEY },
+};
+const LOGGED_CHARS_MAX = 500;
+
+type Service = keyof typeof SERVICES;
+
+/** It is stored with the actor, so it omits the response's body, which may quote the API key. */
+export class ServiceError extends Error {
+  readonly isTemporary: boolean;
+  readonly retryAfterMs: number;
+
+  constructor(service: Service, { status, headers }: Response) {
+    super(`The ${service} answered with status ${status}.`);
+    this.isTemporary = status >= 500 || [408, 409, 429].includes(status);
+    this.retryAfterMs = 1000 * (Number(headers.get('retry-after')) || 0);
+  }
+}
+
+export const describeFailure = (service: Service, error: unknown) =>
+  error instanceof ServiceError ? error.message : `The ${service} gave no complete answer.`;
+
+/** A service without a URL is played by the simulator. */
+export async function post(
+  service: Service,
+  path: string,
+  { json, key, signal }: { json: unknown; key?: string; signal: AbortSignal },
+): Promise<Response> {
+  const { url, apiKey } = SERVICES[service];
+  const headers = new Headers({ 'content-type': 'application/json' });
+  if (apiKey) headers.set('authorization', `Bearer ${apiKey}`);
+  if (key) headers.set('idempotency-key', key);
+
+  const request = { method: 'POST', headers, body: JSON.stringify(json), signal };
+  const response = await (url ? fetch(url + path, request) : simulator.request(path, request));
+  if (response.ok) return response;
+
+  const error = new ServiceError(service, response);
+  const body = await response.text();
+  const redacted = apiKey ? body.replaceAll(apiKey, '(secret)') : body;
+  console.warn(error.message, redacted.slice(0, LOGGED_CHARS_MAX));
+  throw error;
+}
