@@ -128,7 +128,7 @@ function incidentLines({ troubles: incidents, receivers: channels }: NoticesView
     .map(({ name, address, problem }) => ({
       app: null,
       text: `Alerts to ${name} (${address}) are not being delivered: ${problem}`,
-      command: `mesh notify test ${name}`,
+      command: `mesh alerts test ${name}`,
     }));
   const others = incidents
     .filter(({ kind }) => !SHOWN_BY_APPS.has(kind) && kind !== 'notice')

@@ -58,7 +58,7 @@ export function announcementsOf(
   };
 }
 
-/** An open incident, as listed by `mesh notify ls`. */
+/** An open incident, as listed by `mesh alerts ls`. */
 export interface OpenIncident {
   readonly kind: string;
   readonly app: string | null;

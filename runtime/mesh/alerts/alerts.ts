@@ -57,7 +57,7 @@ import { connectionProblem, postWebhook } from './webhook.ts';
  * message.
  */
 const BATCH_MS = 4_000;
-const MAIL_HINT = 'See --smtp, --smtp-user and --from in `mesh help notify add`.';
+const MAIL_HINT = 'See --smtp, --smtp-user and --from in `mesh help alerts add`.';
 /** The timeout for connecting to a channel. */
 const PROBE_TIMEOUT_MS = 10_000;
 /**
@@ -472,7 +472,7 @@ export class Alerts implements NoticeControl {
           'MESH_ERR_NOTICE_INVALID',
           `The alert channel ${same.name} already has that address.`,
           {
-            hint: `Test it with \`mesh notify test ${same.name}\`, or remove it first: mesh notify rm ${same.name}`,
+            hint: `Test it with \`mesh alerts test ${same.name}\`, or remove it first: mesh alerts rm ${same.name}`,
           },
         );
       const channel: Channel = {
@@ -597,7 +597,7 @@ function deliveryProblemOf({ name, address }: Channel, retry?: RetryState): Prob
     kind: 'notice',
     app: null,
     text: `Alerts to ${name} (${address}) are not being delivered: ${retry.problem}`,
-    command: 'mesh notify ls',
+    command: 'mesh alerts ls',
     isShared: false,
   };
 }

@@ -185,7 +185,7 @@ export function nameFor(
     if (taken.includes(name))
       throw invalid(
         `An alert channel named ${name} already exists.`,
-        `Remove it first: mesh notify rm ${name}`,
+        `Remove it first: mesh alerts rm ${name}`,
       );
     return name;
   }

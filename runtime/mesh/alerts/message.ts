@@ -140,7 +140,7 @@ export function messageOf(alerts: readonly Alert[], server: string, nowMs: numbe
 }
 
 /**
- * The message sent to a new channel and by `mesh notify test`. `where` names the monitored servers.
+ * The message sent to a new channel and by `mesh alerts test`. `where` names the monitored servers.
  */
 export function testMessage(
   alerts: readonly Alert[],
@@ -177,9 +177,9 @@ export function linesWithin(
   for (let kept = lines.length - 1; kept > 0; kept--) {
     const text = [
       ...lines.slice(0, kept),
-      `And ${lines.length - kept} more. See: mesh notify ls`,
+      `And ${lines.length - kept} more. See: mesh alerts ls`,
     ].join('\n');
     if (sizeOf(text) <= max) return text;
   }
-  return `${lines.length} alerts. See: mesh notify ls`;
+  return `${lines.length} alerts. See: mesh alerts ls`;
 }

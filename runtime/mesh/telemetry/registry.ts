@@ -279,7 +279,7 @@ const entriesOf = (counts: Readonly<Record<string, number>> = {}): [string, numb
 const alertMetrics = (alerts: () => NoticesView | undefined): Metric[] => [
   new Gauge({
     name: 'mesh_troubles',
-    help: 'Open incidents, by kind; `mesh notify ls` describes them.',
+    help: 'Open incidents, by kind; `mesh alerts ls` describes them.',
     labelNames: ['kind'],
     registers: [],
     collect() {

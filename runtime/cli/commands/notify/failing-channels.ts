@@ -12,7 +12,7 @@ export async function noteFailingChannels(
     for (const { name, address, problem } of channels)
       if (problem !== null)
         out.note(
-          `Alerts to ${name} (${address}) are not being delivered: ${problem}. See: mesh notify ls`,
+          `Alerts to ${name} (${address}) are not being delivered: ${problem}. See: mesh alerts ls`,
         );
   } catch (error) {
     // An older runtime has no alerts.

@@ -101,7 +101,7 @@ export const add: Run = async (invocation) => {
   out.data(added, () => added.name);
   out.note(
     options['untested'] === true
-      ? `Added the alert channel ${added.address}. To test it: mesh notify test ${added.name}`
+      ? `Added the alert channel ${added.address}. To test it: mesh alerts test ${added.name}`
       : `Added the alert channel ${added.address} and delivered a test message.`,
   );
 };
@@ -119,7 +119,7 @@ export const test: Run = async ({ args, home, out }) => {
   const names = args['name'] === undefined ? channels.map(({ name }) => name) : [args['name']];
   if (names.length === 0)
     throw cliError('MESH_ERR_CLI_USAGE', 'No alert channels are configured.', {
-      hint: 'Add one: mesh notify add ADDRESS',
+      hint: 'Add one: mesh alerts add ADDRESS',
     });
   const failures: unknown[] = [];
   for (const name of names)
@@ -145,7 +145,7 @@ const formatState = ({ problem, lastSentAt, nextTryAt }: ReceiverView, nowMs: nu
 const formatFilter = ({ apps, only }: ReceiverView): string =>
   [apps?.join(', '), only?.join(', ')].filter(Boolean).join('; ') || 'everything';
 
-/** Formats the output of `mesh notify ls`. */
+/** Formats the output of `mesh alerts ls`. */
 function formatAlerts(
   { receivers: channels, troubles: problems }: NoticesView,
   nowMs: number,
@@ -176,7 +176,7 @@ export const ls: Run = async ({ home, out }) => {
   const view = await connectControl(home).notices();
   const { receivers: channels, troubles: problems } = view;
   if (channels.length === 0)
-    out.note('No alert channels are configured. Add one: mesh notify add ADDRESS');
+    out.note('No alert channels are configured. Add one: mesh alerts add ADDRESS');
   else if (problems.length === 0) out.note('There are no open incidents.');
   if (channels.length + problems.length > 0 || out.json)
     out.data(view, () => formatAlerts(view, Date.now()));

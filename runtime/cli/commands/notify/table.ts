@@ -1,7 +1,7 @@
 /** The commands that manage alert channels. */
 import type { CommandSpec } from '../../command.ts';
 
-const CHANNEL = { name: '<name>', summary: 'name from `mesh notify ls`' };
+const CHANNEL = { name: '<name>', summary: 'name from `mesh alerts ls`' };
 
 export const NOTIFY_COMMANDS: readonly CommandSpec[] = [
   {
@@ -48,9 +48,9 @@ export const NOTIFY_COMMANDS: readonly CommandSpec[] = [
       { flags: '--untested', summary: 'do not send a test message' },
     ],
     examples: [
-      'mesh notify add https://hooks.slack.com/services/T…/B…/…',
-      'mesh notify add https://ntfy.sh/TOPIC --app shop',
-      'mesh notify add me@example.com --smtp smtp.example.com --smtp-user me@example.com',
+      'mesh alerts add https://hooks.slack.com/services/T…/B…/…',
+      'mesh alerts add https://ntfy.sh/TOPIC --app shop',
+      'mesh alerts add me@example.com --smtp smtp.example.com --smtp-user me@example.com',
     ],
     load: async () => (await import('./notify.ts')).add,
   },
@@ -62,7 +62,7 @@ export const NOTIFY_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'notify test',
     summary: 'send a test alert',
-    args: [{ name: '[name]', summary: 'name from `mesh notify ls` (default: all)' }],
+    args: [{ name: '[name]', summary: 'name from `mesh alerts ls` (default: all)' }],
     load: async () => (await import('./notify.ts')).test,
   },
   {

@@ -71,7 +71,7 @@ describe('postOf', () => {
       const text = (body as Record<string, string>)[field] ?? '';
       expect(Buffer.byteLength(text)).toBeGreaterThan(max / 2);
       expect(kind === 'ntfy' ? Buffer.byteLength(text) : text.length).toBeLessThanOrEqual(max);
-      expect(text).toMatch(/\nAnd \d+ more\. See: mesh notify ls$/);
+      expect(text).toMatch(/\nAnd \d+ more\. See: mesh alerts ls$/);
     },
   );
 });
