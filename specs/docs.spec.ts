@@ -225,6 +225,14 @@ it('gives each release in the changelog a date', () => {
     expect(heading).toMatch(/^## \d+\.\d+\.\d+ - \d{4}-\d\d-\d\d$/);
 });
 
+it('keeps the manual within 63,000 words, without the CLI and API references', () => {
+  const references = ['docs/commands.md', 'docs/api.md'];
+  const words = documents
+    .filter(({ path }) => path.startsWith('docs/') && !references.includes(path))
+    .flatMap(({ text }) => text.match(/\S+/g) ?? []);
+  expect(words.length).toBeLessThanOrEqual(63_000);
+});
+
 it('quotes the tutorial on live actors in the README', () => {
   const excerpt = blocksOf(read('README.md')).find(({ path }) => path === 'server.js');
   const lines = excerpt.text.split('\n').map((line) => line.replace(/;$| \/\/.*/, '').trim());
