@@ -16,7 +16,8 @@ import { join, relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { buildActors } from './build-actors.ts';
 import { ROOT, exportOf, readManifest, writeJson } from './manifest.ts';
-import { buildFeed, buildPage } from './page.ts';
+import { writeOldPaths } from './old-paths.ts';
+import { buildDashboard, buildFeed, buildPage } from './page.ts';
 import { writeShrinkwrap } from './shrinkwrap.ts';
 
 const { values: flags, positionals } = parseArgs({
@@ -118,6 +119,9 @@ function writeManifest(): void {
   writeJson(join(out, 'package.json'), manifest);
 }
 
+/** These change when a clone builds a UI or the documentation site. */
+const NOT_SOURCES = /^runtime\/(library\/inspector|dashboard)(\/dist|$)|^\.ci\/site(\/|$)/;
+
 /** The shrinkwrap is written last, so it marks a complete build. */
 function isCurrent(): boolean {
   const built = statSync(join(out, 'npm-shrinkwrap.json'), { throwIfNoEntry: false });
@@ -125,7 +129,7 @@ function isCurrent(): boolean {
   const below = (folder: string): string[] =>
     readdirSync(join(ROOT, folder), { recursive: true, encoding: 'utf8' })
       .map((name) => join(folder, name))
-      .filter((path) => !/^runtime\/library\/inspector(\/dist|$)/.test(path));
+      .filter((path) => !NOT_SOURCES.test(path));
   const folders = [...FOLDERS, 'docs', '.ci'];
   const files = [...DOCUMENTS, 'package.json', 'package-lock.json', 'tsconfig.json'];
   return [...files, ...folders, ...folders.flatMap(below)].every(
@@ -156,8 +160,8 @@ clearOut();
 compile();
 rewriteUrls();
 copyAssets();
-await buildPage(join(out, 'runtime', 'library', 'inspector', 'dist'));
-await buildFeed(join(out, 'runtime', 'library', 'inspector', 'dist', 'feed'));
+await Promise.all([buildPage(out), buildDashboard(out), buildFeed(out)]);
+writeOldPaths(out);
 writeManifest();
 writeShrinkwrap(out);
 if (!flags['package-only']) await buildActors(out, `${out}-actors`);

@@ -1,7 +1,5 @@
-// Builds the web UIs if their output is stale: the inspector from runtime/library/inspector/ui into
-// runtime/library/inspector/dist, and the feed from runtime/dashboard/ui/feed into
-// runtime/library/inspector/dist/feed. The package ships them prebuilt. A clone builds each one on first
-// use.
+// Builds the web UIs if their output is stale: the inspector, the dashboard (which includes the inspector's pages)
+// and the feed. The packages ship them prebuilt. A clone builds each one on first use.
 import {
   existsSync,
   mkdirSync,
@@ -14,17 +12,16 @@ import {
 import { join } from 'node:path';
 import { ROOT } from './manifest.ts';
 
-const sources = join(ROOT, 'runtime', 'library', 'inspector', 'ui');
+const INSPECTOR_UI = join(ROOT, 'runtime/library/inspector/ui');
+const DASHBOARD_UI = join(ROOT, 'runtime/dashboard/ui');
+/** Every UI includes parts of the inspector, and the code that lays out charts. */
+const SHARED_SOURCES = [INSPECTOR_UI, join(ROOT, 'runtime/library/charts')];
 
-/** The default output folder, next to the code that serves the UI. */
-const PAGE = join(ROOT, 'runtime', 'library', 'inspector', 'dist');
-
-/** Checks the sources of both UIs, because they share styles, and the code that lays out their charts. */
-function isFresh(out: string): boolean {
+function isFresh(out: string, sources: string): boolean {
   const page = join(out, 'index.html');
   if (!existsSync(page)) return false;
   const builtAt = statSync(page).mtimeMs;
-  return [sources, join(ROOT, 'runtime', 'library', 'charts')].every((folder) =>
+  return [...new Set([sources, ...SHARED_SOURCES])].every((folder) =>
     readdirSync(folder, { recursive: true, encoding: 'utf8' }).every(
       (name) => statSync(join(folder, name)).mtimeMs <= builtAt,
     ),
@@ -44,18 +41,23 @@ function moveIn(built: string, out: string): void {
     if (!assets.includes(name)) rmSync(join(out, 'assets', name), { force: true });
 }
 
-/** Like `buildPage`, for the message feed. */
-export const buildFeed = (out = join(PAGE, 'feed')) =>
-  buildPage(out, join(ROOT, 'runtime', 'dashboard', 'ui', 'feed'));
+// Each UI is built into the package at `root`, next to the code that serves it.
+export const buildPage = (root = ROOT) =>
+  buildUi(join(root, 'runtime/library/inspector/dist'), INSPECTOR_UI);
+export const buildDashboard = (root = ROOT) =>
+  buildUi(join(root, 'runtime/dashboard/dist'), DASHBOARD_UI);
+export const buildFeed = (root = ROOT) =>
+  buildUi(join(root, 'runtime/dashboard/dist/feed'), DASHBOARD_UI, 'feed');
 
-export async function buildPage(out = PAGE, from = sources): Promise<void> {
-  if (isFresh(out)) return;
+async function buildUi(out: string, sources: string, entryFolder = '.'): Promise<void> {
+  if (isFresh(out, sources)) return;
+
   const { build } = await import('vite');
   mkdirSync(out, { recursive: true });
   const built = mkdtempSync(join(out, '.new-'));
   try {
     await build({
-      root: from,
+      root: join(sources, entryFolder),
       base: './',
       configFile: false,
       logLevel: 'error',

@@ -18,7 +18,7 @@ const QUICK = `vitest run --maxWorkers=${availableParallelism() + 1} --project c
 const CHECKS = {
   // With several checkers, each one checks the same library types again.
   types: 'tsc --checkers 1 --incremental --tsBuildInfoFile node_modules/.cache/types.json',
-  'ui types': 'tsc -p runtime/library/inspector/ui --checkers 1',
+  'ui types': 'tsc -p runtime/dashboard/ui --checkers 1',
   format: 'oxfmt --check',
 };
 /** These specs use the workers, helper programs and lazily loaded packages that bundling can break. */

@@ -38,6 +38,7 @@ import { inspected, type InspectOption, type WithInspector } from './start-inspe
 import type { Inspected } from './library/start-tree.ts';
 import { systemClock } from './system/clock.system.ts';
 import { withSafeLogger, withSafeProgress } from './system/process-logger.ts';
+import './dashboard/register.ts';
 
 export * from './actors.ts';
 export * from './coordinator-calls.ts';

@@ -86,10 +86,3 @@ export const periodicMachine = setup({
     },
   },
 });
-
-/** `lastRunAtMs` of a background task; undefined for the snapshot of any other actor. */
-export function lastRunOf(snapshot: unknown): number | null | undefined {
-  const { lastRunAtMs } =
-    (snapshot as { context?: Partial<PeriodicContext> | null } | undefined)?.context ?? {};
-  return lastRunAtMs === null || typeof lastRunAtMs === 'number' ? lastRunAtMs : undefined;
-}

@@ -23,6 +23,8 @@ import { RPC_ERRORS } from '../coordinator/rpc/errors.ts';
 import { DATA_ERRORS } from '../workload/data/errors.ts';
 import { CLI_ERRORS } from './errors.ts';
 import { LIBRARY_ERROR_TABLES } from '../library/commands/help/error-tables.ts';
+import { INSPECT_ERRORS } from '../library/inspector/errors.ts';
+import { DASHBOARD_ERRORS } from '../dashboard/errors.ts';
 
 /** The error tables, keyed by area. */
 export const ERROR_TABLES: Readonly<Record<string, ErrorTable>> = {
@@ -40,6 +42,7 @@ export const ERROR_TABLES: Readonly<Record<string, ErrorTable>> = {
   data: DATA_ERRORS,
   access: ACCESS_ERRORS,
   notice: ALERT_ERRORS,
+  inspect: { ...INSPECT_ERRORS, ...DASHBOARD_ERRORS },
   coordinator: COORDINATOR_ERRORS,
   history: HISTORY_ERRORS,
   attest: ATTEST_ERRORS,

@@ -32,6 +32,7 @@ import {
 import { overview } from './overview.ts';
 import { targetOf } from './remote/host.ts';
 import { assertSafePath } from './safe-folder.ts';
+import '../dashboard/register.ts';
 
 export const CLI: Cli = {
   commands: COMMANDS,

@@ -39,7 +39,6 @@ import type { MeshCoordinator, OwnCoordinatorOptions } from '../coordinator/mesh
 import type { Edge } from '../edge/edge.ts';
 import { RoutingTable } from '../edge/routing-table.ts';
 import type { Https } from '../edge/tls/https.ts';
-import { inspectError } from '../library/inspector/errors.ts';
 import { nodeAttribution } from '../system/attribution.node.ts';
 import { systemClock } from '../system/clock.system.ts';
 import { ensureHome, homeIdOf, instanceFolder, type HomePaths } from '../system/home.ts';
@@ -90,6 +89,7 @@ import { appAt, publishDashboard } from './login/dashboard-host.ts';
 import { Services } from './services/services.ts';
 import { watchTreeHealth } from './telemetry/tree-health.ts';
 import { meshTree } from './tree.ts';
+import { dashboardError } from '../dashboard/errors.ts';
 
 export interface MeshOptions {
   /** The state directory. It is created if it does not exist. */
@@ -334,7 +334,7 @@ function checkDashboardHost(options: MeshOptions, fabric: Fabric, servers?: Serv
   const host = options.edge?.pageHost;
   const app = host === undefined ? undefined : appAt(fabric, host);
   if (host === undefined || app === undefined) return;
-  const taken = inspectError(
+  const taken = dashboardError(
     'MESH_ERR_INSPECT_HOST_TAKEN',
     `Cannot serve the dashboard at ${host}: the app ${app} uses that host.`,
   );

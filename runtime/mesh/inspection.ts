@@ -13,6 +13,7 @@ import { sendElsewhere } from './server-api/server-control.ts';
 import { ServerInspectors } from './server-api/server-inspectors.ts';
 import type { PageControl } from './login/dashboard-control.ts';
 import { openDashboard, type Dashboard } from './login/dashboard.ts';
+import '../dashboard/register.ts';
 
 export type InspectionControl = Pick<MeshControl, 'inspect' | 'record' | 'send'> & PageControl;
 

@@ -24,6 +24,7 @@ import {
 import { scratch } from '../support/scratch.ts';
 import { inspectorWorld, recordingOf } from '../support/inspector/inspector-world.ts';
 import { needs } from '../support/needs.ts';
+import '../../runtime/dashboard/register.ts';
 
 const MENU = ['Apps', 'Servers', 'Messages', 'Actors', 'Flows'];
 const PAGES = [...MENU, 'Machines', 'Events'];

@@ -7,6 +7,7 @@ import { launchBrowser } from '../support/browser.ts';
 import { faultsOf, pageWorld } from '../support/inspector/page-world.ts';
 import { sampleMesh } from '../support/inspector/sample-mesh.ts';
 import { needs } from '../support/needs.ts';
+import '../../runtime/dashboard/register.ts';
 
 const button = (page: Page, name: string) => page.getByRole('button', { name });
 

@@ -26,7 +26,8 @@ import { pipeline } from 'node:stream/promises';
 import { fileURLToPath } from 'node:url';
 import { createGunzip, createGzip } from 'node:zlib';
 import { extract, pack } from 'tar-stream';
-import { feedPageDir, pageDir } from '../../library/inspector/page-dir.ts';
+import { feedPageDir, dashboardPageDir } from '../../dashboard/page-dir.ts';
+import { pageDir } from '../../library/inspector/page-dir.ts';
 import { commit } from '../../system/version.ts';
 import { cliError } from '../errors.ts';
 
@@ -179,7 +180,7 @@ export async function releaseFiles(
   root?: string,
 ): Promise<readonly ReleaseFile[]> {
   // A clone builds its web UI on first use.
-  if (root === undefined) await Promise.all([pageDir(), feedPageDir()]);
+  if (root === undefined) await Promise.all([pageDir(), dashboardPageDir(), feedPageDir()]);
   const top = await realpath(root ?? OWN_ROOT);
   const script = ['runtime/cli/main.js', 'runtime/cli/main.ts'].find((one) =>
     existsSync(join(top, one)),
@@ -212,8 +213,9 @@ function manifestOf(root: string): Buffer {
 
 /** The package's own files and folders. */
 const OWN_PATHS = ['LICENSE', 'actors', 'machines', 'runtime', 'supervisor'];
+/** The UIs are packed as built, but the servers share some `.ts` modules with them. */
 const isOwnNeeded = (path: string): boolean =>
-  !/^ui\/|\/inspector\/ui\/|\.(md|map|d\.ts)$/.test(path);
+  !/\/ui\/.*\.(tsx|css|html)$|\.(md|map|d\.ts)$/.test(path);
 
 /** Folders that no program loads at run time. */
 const UNUSED = /^(tests?|__tests__|examples?|docs?|benchmarks?|coverage|\.[^/]+)\//;

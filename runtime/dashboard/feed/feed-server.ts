@@ -28,7 +28,7 @@ import type { FeedSource } from '../../gossip/peer/peer-control.ts';
 import { closeServer } from '../../system/close-server.ts';
 import { relayInUse } from '../../gossip/message-view.ts';
 import { inspectError } from '../../library/inspector/errors.ts';
-import { feedPageDir } from '../../library/inspector/page-dir.ts';
+import { feedPageDir } from '../page-dir.ts';
 import { sessionAuth, type Authenticator } from '../../library/inspector/server/authenticator.ts';
 import { newToken, Sessions } from '../../library/inspector/server/sessions.ts';
 import { WebSocketRouter } from '../../library/inspector/server/websocket-router.ts';

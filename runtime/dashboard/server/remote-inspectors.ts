@@ -6,8 +6,8 @@ import { inspectError } from '../../library/inspector/errors.ts';
 import { protocolsOf } from '../../library/inspector/ui/session-protocols.ts';
 import type { Json } from '../../library/inspector/ui/wire.types.ts';
 import type { Reply } from '../../library/inspector/server/replies.ts';
-import type { InspectorRequest } from '../../library/inspector/server/link.types.ts';
 import { write } from '../../library/inspector/server/websocket-router.ts';
+import type { DashboardRequest } from './requests.types.ts';
 
 /** Longer than the remote inspector's own timeout for its runtime. */
 const TIMEOUT_MS = 20_000;
@@ -22,13 +22,13 @@ interface RemoteSession {
 }
 
 export class RemoteInspectors {
-  readonly #ask: (request: InspectorRequest) => Promise<Reply>;
+  readonly #ask: (request: DashboardRequest) => Promise<Reply>;
   /**
    * Sessions by server. A failed one is dropped, because the remote inspector may have restarted.
    */
   readonly #sessions = new Map<string, Promise<RemoteSession>>();
 
-  constructor(ask: (request: InspectorRequest) => Promise<Reply>) {
+  constructor(ask: (request: DashboardRequest) => Promise<Reply>) {
     this.#ask = ask;
   }
 

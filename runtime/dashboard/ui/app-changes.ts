@@ -32,3 +32,9 @@ export function withChanges(before: Known, { changed, gone, ...rest }: AppChange
   for (const one of changed) apps.set(one.app, { ...apps.get(one.app), ...one } as WorkloadLine);
   return { ...rest, apps: [...apps.values()] };
 }
+
+/** The changes to the app list since it was last sent. */
+export interface AppsMessage {
+  readonly type: 'apps';
+  readonly changes: AppChanges;
+}

@@ -1,7 +1,5 @@
 import type { GuardStatus } from '../../../machines/coordinator/stateguard.machine.ts';
-
-/** A status category, which determines the colour and the icon. */
-export type Severity = 'good' | 'bad' | 'busy' | 'idle' | 'next' | 'time';
+import type { Severity } from '../../library/inspector/ui/parts/severity.ts';
 
 /** The severity of each Coordinator state. */
 export const STATE_SEVERITIES: Readonly<Record<GuardStatus, Severity>> = {

@@ -1,4 +1,5 @@
-import type { Availability, MeshView } from './views.types.ts';
+import type { Availability } from '../../library/inspector/ui/views.types.ts';
+import type { MeshView } from './views.types.ts';
 import { isLive, recording } from '../../library/inspector/ui/store.ts';
 import { Empty, Hint } from '../../library/inspector/ui/parts/panel.tsx';
 

@@ -1,6 +1,7 @@
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { AppStatus } from '../../workload/mesh-status.ts';
-import type { ServerLine, MeshView, MessagesView, Availability } from '../ui/views.types.ts';
+import type { ServerLine, MeshView, MessagesView } from '../ui/views.types.ts';
+import type { Availability } from '../../library/inspector/ui/views.types.ts';
 import { ACCESS_APPS_MAX, accessLines } from './access-view.ts';
 import type { MeshSource, MeshUsage } from './mesh-source.types.ts';
 import { usageOfAll } from './usage-history.ts';

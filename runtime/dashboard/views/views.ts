@@ -3,9 +3,8 @@ import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import type { AppLogLine } from '../../workload/logs/app-log.ts';
-import type { Chart } from '../../library/charts/chart.ts';
-import { chartHash, countsOf, coverageIn, coverageOf } from '../../library/charts/coverage.ts';
-import type { Availability, ViewName, Views, CoverageView } from '../ui/views.types.ts';
+import type { Availability } from '../../library/inspector/ui/views.types.ts';
+import type { ViewName, Views } from '../ui/views.types.ts';
 import { AppList } from './app-list.ts';
 import { appView } from './app-view.ts';
 import { meshView, messagesView } from './mesh-view.ts';
@@ -174,32 +173,4 @@ class OpenLogs {
   [Symbol.dispose](): void {
     this.retainOnly([]);
   }
-}
-
-/** Reads a statechart's coverage from the files in some directories. Throws MESH_ERR_CHART_COVERAGE. */
-export async function coverageView(
-  chart: Chart,
-  ...folders: readonly string[]
-): Promise<CoverageView> {
-  const files = (await Promise.all(folders.map((one) => coverageIn(one, chart.name)))).flat();
-  const hash = chartHash(chart);
-  const isCurrent = files.some((file) => file.hash === hash);
-  if (files.length === 0) {
-    const hint = `Run \`mesh machine test --coverage\` on it, or let \`modelTests\` write a coverage file to \`${folders[0]}\`.`;
-    return { available: false, why: `No test run has recorded coverage for ${chart.name}.`, hint };
-  }
-  const { transitions } = isCurrent
-    ? coverageOf(chart, countsOf(chart, files))
-    : (files[0] ?? coverageOf(chart, new Map()));
-  return {
-    available: true,
-    machine: chart.name,
-    isCurrent,
-    covered: transitions.filter(({ count }) => count > 0).length,
-    total: transitions.length,
-    transitions: transitions.map(({ source, event, index, count }) => ({
-      id: `${source}|${event}|${index}`,
-      count,
-    })),
-  };
 }

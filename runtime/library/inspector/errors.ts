@@ -1,6 +1,6 @@
 import { errorsOf } from '../../../machines/kernel/coded-error.ts';
 
-/** The error codes of the inspector and the dashboard. */
+/** The error codes of the inspector. */
 export const INSPECT_ERRORS = {
   MESH_ERR_INSPECT_PORT: {
     hint: 'Choose another port, or 0 for any free port.',
@@ -18,7 +18,7 @@ export const INSPECT_ERRORS = {
       'The web UI files are missing. The package includes them prebuilt. A clone builds them on first use, which requires the development dependencies.',
   },
   MESH_ERR_INSPECT_HOST: {
-    hint: 'Use 127.0.0.1 or localhost in the URL, or add the hostname to allowed_hosts in mesh.toml.',
+    hint: 'Use 127.0.0.1 or localhost in the URL, or add the hostname to allowed_hosts in mesh.toml (`allowedHosts` in a script).',
     explain:
       'The Host header is not an IP address, localhost or an allowed hostname. Such requests are refused to prevent DNS rebinding attacks.',
   },
@@ -28,33 +28,13 @@ export const INSPECT_ERRORS = {
       'A web page from another origin tried to make a change. Cross-origin changes are always refused.',
   },
   MESH_ERR_INSPECT_TOKEN: {
-    hint: 'Open the one-time URL that `mesh inspect` printed.',
+    hint: 'Open the one-time URL that your command or script printed.',
     explain:
       'The browser exchanges the one-time token in the URL for a session, which it stores in the tab. Run the command again to get a new URL.',
   },
   MESH_ERR_INSPECT_READ_ONLY: {
-    hint: 'Start the mesh or the inspector with --allow-send.',
+    hint: 'Start the mesh or the inspector with --allow-send (`allowSend: true` in a script).',
     explain: 'Sending events to actors is disabled by default.',
-  },
-  MESH_ERR_INSPECT_RIGHTS: {
-    hint: 'Ask an administrator to grant you access with `mesh access`.',
-    explain:
-      'On the team dashboard, users can view and change only the apps that `mesh access` grants them. Actors, servers and environment variables are visible only to administrators.',
-  },
-  MESH_ERR_INSPECT_LOGIN: {
-    hint: 'Ask an administrator to create a new link with `mesh access link NAME`.',
-    explain:
-      'The team dashboard requires a login. A login link works once, expires after 15 minutes, and requires that its user still has access. A passkey works on the hostname it was created for until it is removed. A session expires after seven days.',
-  },
-  MESH_ERR_INSPECT_NO_HOST: {
-    hint: 'Set `page_host = "mesh.example.com"` in mesh.toml and run `mesh upgrade`. If you are the only user, use `mesh inspect` instead.',
-    explain:
-      'Login links point to the team dashboard, which the mesh serves over HTTPS on its own hostname. This mesh has no such hostname.',
-  },
-  MESH_ERR_INSPECT_HOST_TAKEN: {
-    hint: 'Choose another hostname for the app, or change `page_host`.',
-    explain:
-      'The dashboard and an app cannot share a hostname, because the app could steal the sessions of dashboard users.',
   },
   MESH_ERR_INSPECT_MESSAGE: {
     hint: 'Reload the page.',
@@ -74,14 +54,14 @@ export const INSPECT_ERRORS = {
     explain: 'The recording was created by a newer version of `mesh`.',
   },
   MESH_ERR_INSPECT_FAILED: {
-    hint: 'Check the mesh log.',
-    explain: 'A dashboard request failed with an unexpected error. The mesh log has the details.',
+    hint: 'Check the log of the mesh or script.',
+    explain: 'A request failed with an unexpected error. The log has the details.',
   },
   MESH_ERR_INSPECT_BUSY: {
     retryable: true,
     hint: 'Try again in a moment.',
     explain:
-      'The mesh did not respond within 15 seconds, or too many requests are waiting. It is busy or blocked.',
+      'The inspected process did not respond within 15 seconds, or too many requests are waiting. It is busy or blocked.',
   },
   MESH_ERR_INSPECT_UNKNOWN: {
     hint: 'List the actors with /api/tree and the state machines with /api/machines.',

@@ -10,6 +10,7 @@ import { rootOf } from './recorder/trees.ts';
 import type { LocalServerOptions, ToMain, ToServer } from './server/link.types.ts';
 import { newToken } from './server/sessions.ts';
 import { Session, type InspectorSources, type Member } from './session.ts';
+import { registeredExtension, type LoadExtension } from './extension.ts';
 
 /** The server thread's heap limit in MiB. Exceeding it terminates only that thread. */
 const HEAP_MB_MAX = 1_024;
@@ -19,6 +20,7 @@ interface Instance {
   readonly session: Session;
   readonly options: InspectorOptions;
   readonly follows: boolean;
+  readonly loadExtension: LoadExtension | undefined;
   readonly server: Promise<ServerThread & { readonly ended: Promise<void> }>;
 }
 
@@ -54,11 +56,11 @@ export async function joinInspector(
     throw inspectError('MESH_ERR_INSPECT_UNKNOWN', 'startInspector needs at least one tree.');
   const member = memberOf(tree, options, sources);
   const { title: _, ...untitled } = options;
-  const found = sharedInstances
+  const shared = sharedInstances
     .values()
     .find((instance) => isCompatible(instance, options) && instance.session.hasRoomFor(member));
-  const instance = found ?? openSharedInstance(member, options);
-  const name = found?.session.add(member) ?? tree.path;
+  const instance = shared ?? openSharedInstance(member, options);
+  const name = shared?.session.add(member) ?? tree.path;
   const names = others.map((other) => instance.session.add(memberOf(other, untitled, sources)));
   return inspectorOf(instance, [name, ...names], tree);
 }
@@ -69,8 +71,12 @@ const rightsOf = ({ allowSend }: InspectorOptions): string => (allowSend ? 'send
  * A link opens the whole page, so only trees with equal rights share one. A tree that asks for a
  * port, or for other server settings, gets a server of its own.
  */
-const isCompatible = ({ options, follows }: Instance, wanted: InspectorOptions): boolean =>
+const isCompatible = (
+  { options, follows, loadExtension }: Instance,
+  wanted: InspectorOptions,
+): boolean =>
   rightsOf(wanted) === rightsOf(options) &&
+  loadExtension === registeredExtension() &&
   !wanted.port &&
   wanted.pageDir === options.pageDir &&
   String(wanted.allowedHosts ?? '') === String(options.allowedHosts ?? '') &&
@@ -103,10 +109,16 @@ const memberOf = (tree: Tree, options: InspectorOptions, sources: InspectorSourc
 
 /** With `followedAs`, the page takes over from the page of that name in the previous run. */
 function openInstance(first: Member, options: InspectorOptions, followedAs?: string): Instance {
-  const session = new Session(first.tree, undefined, first);
+  const session = new Session(first.tree, first);
+  const loadExtension = registeredExtension();
+
   const serve = (port: number | undefined, followKey?: string) =>
-    serveLocally({ ...options, port: port ?? 0 }, { title: '', hasMesh: false, followKey });
-  const follow = async (page: string): Promise<ServerThread> => {
+    serveLocally(
+      { ...options, port: port ?? 0 },
+      { title: '', hasMesh: false, followKey },
+      loadExtension,
+    );
+  const follow = async (page: string) => {
     const before = previousRun(page);
     try {
       if (before && (options.port || before.port) === before.port)
@@ -119,9 +131,10 @@ function openInstance(first: Member, options: InspectorOptions, followedAs?: str
     leaveForNextRun(page, { port: thread.port, key });
     return thread;
   };
+
   const server = (followedAs === undefined ? serve(options.port) : follow(followedAs)).then(
     (thread) => {
-      session.serveBy(thread.worker);
+      session.serveBy(thread.worker, thread.extension);
       return { ...thread, ended: endOf(thread.worker) };
     },
     async (error: unknown) => {
@@ -129,7 +142,7 @@ function openInstance(first: Member, options: InspectorOptions, followedAs?: str
       throw error;
     },
   );
-  return { session, server, options, follows: followedAs !== undefined };
+  return { session, server, options, loadExtension, follows: followedAs !== undefined };
 }
 
 async function inspectorOf(
@@ -171,11 +184,8 @@ export async function startReplay(
   recording: string,
   options: Pick<InspectorOptions, 'port' | 'pageDir' | 'allowedHosts'> = {},
 ): Promise<Omit<Inspector, 'audit' | 'inviteStately'>> {
-  const { worker, port } = await serveLocally(options, {
-    title: '',
-    hasMesh: false,
-    recording,
-  });
+  const shown = { title: '', hasMesh: false, recording };
+  const { worker, port } = await serveLocally(options, shown, registeredExtension());
   return {
     port,
     invite: () => inviteTo(worker, port),
@@ -199,12 +209,17 @@ async function endOf(worker: Worker): Promise<void> {
 async function serveLocally(
   { port = 0, allowedHosts = [], pageDir: own }: InspectorOptions,
   shown: Omit<LocalServerOptions, 'port' | 'allowedHosts' | 'pageDir'>,
-): Promise<ServerThread> {
-  const worker = new Worker(new URL('./server/inspector.worker.ts', import.meta.url), {
-    workerData: { ...shown, port, allowedHosts, pageDir: own ?? (await pageDir()) },
+  loadExtension: LoadExtension | undefined,
+) {
+  const extension = await loadExtension?.();
+  const entry = extension?.worker ?? new URL('./server/inspector.worker.ts', import.meta.url);
+  const page = own ?? (await (extension?.pageDir ?? pageDir)());
+
+  const worker = new Worker(entry, {
+    workerData: { ...shown, port, allowedHosts, pageDir: page },
     resourceLimits: { maxOldGenerationSizeMb: HEAP_MB_MAX },
   });
-  return serveInThread(worker, `port ${port}`);
+  return { ...(await serveInThread(worker, `port ${port}`)), extension };
 }
 
 export interface ServerThread {

@@ -19,7 +19,7 @@ export interface InvitationOptions extends InspectorOptions {
 }
 
 export interface SendRequest {
-  /** The actor's path, as shown by `mesh tree`. */
+  /** The actor's path in the tree. */
   readonly path: string;
   readonly event: { readonly type: string; readonly [key: string]: unknown };
 }

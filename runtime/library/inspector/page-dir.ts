@@ -8,11 +8,7 @@ import { inspectError } from './errors.ts';
  */
 const builtPage = (): string => fileURLToPath(new URL('dist/', import.meta.url));
 /** The build script exists only in a clone. */
-const pageBuilder = (): URL => new URL('../../../.ci/page.ts', import.meta.url);
-
-/** Like `pageDir`, for the feed's UI. */
-export const feedPageDir = (): Promise<string> =>
-  pageDir(`${builtPage()}feed/`, pageBuilder(), 'buildFeed');
+export const pageBuilder = (): URL => new URL('../../../.ci/page.ts', import.meta.url);
 
 /**
  * Returns the directory of the built UI, building it on first use in a clone. Rejects with
@@ -21,17 +17,17 @@ export const feedPageDir = (): Promise<string> =>
 export async function pageDir(
   built = builtPage(),
   builder = pageBuilder(),
-  what: 'buildPage' | 'buildFeed' = 'buildPage',
+  buildFunction = 'buildPage',
 ): Promise<string> {
-  if (existsSync(fileURLToPath(builder))) await build(builder, what);
+  if (existsSync(fileURLToPath(builder))) await build(builder, buildFunction);
   if (existsSync(`${built}index.html`)) return built;
   throw inspectError('MESH_ERR_INSPECT_PAGE', `The web UI was not found in ${built}.`);
 }
 
-async function build(builder: URL, what: 'buildPage' | 'buildFeed'): Promise<void> {
+async function build(builder: URL, buildFunction: string): Promise<void> {
   try {
-    const built = (await import(builder.href)) as Record<typeof what, () => Promise<void>>;
-    await built[what]();
+    const script = (await import(builder.href)) as Record<string, () => Promise<void>>;
+    await script[buildFunction]?.();
   } catch (cause) {
     throw inspectError('MESH_ERR_INSPECT_PAGE', 'Building the web UI failed.', {
       cause,

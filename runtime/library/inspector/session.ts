@@ -1,8 +1,7 @@
-/** The main thread's side of the inspector. Only this thread can query the actors and the mesh. */
+/** The main thread's side of the inspector. Only this thread can query the actors. */
 import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises';
 import type { Worker } from 'node:worker_threads';
 import { CodedError, errorMessage, type ErrorJson } from '../../../machines/kernel/coded-error.ts';
-import type { Plan } from '../../../machines/workload/plan.ts';
 import type { Tree } from '../../../supervisor/index.ts';
 import { chartOf, drawnChart, type Chart } from '../charts/chart.ts';
 import { homePaths } from '../../system/home.ts';
@@ -11,11 +10,11 @@ import type { InspectorOptions } from './inspector.types.ts';
 import { DELTA_PERIOD_MS } from './recorder/ring.ts';
 import { Recorder } from './recorder/recorder.ts';
 import { Trees, rootOf } from './recorder/trees.ts';
-import type { AppChange, InspectorRequest, ToMain, ToServer } from './server/link.types.ts';
+import type { InspectorRequest, ToMain, ToServer } from './server/link.types.ts';
 import { feedStately } from './stately.ts';
 import type { ActorDetails, Json, MachineRow, ServerMessage } from './ui/wire.types.ts';
-import { coverageView, FollowedViews, viewOf } from '../../dashboard/views/views.ts';
-import { askAppActors, previewOf, runCommand, storedActorView } from './views/cluster-commands.ts';
+import { coverageView } from './views/coverage-view.ts';
+import { previewOf, runCommand, storedActorView } from './views/cluster-commands.ts';
 import {
   clusterView,
   keyedActorAbove,
@@ -24,12 +23,12 @@ import {
 } from './views/cluster-view.ts';
 import { declaredMachines } from './views/declared-machines.ts';
 import { flowsView } from './views/flows-view.ts';
-import type { MeshSource } from '../../dashboard/views/mesh-source.types.ts';
+import type { InspectorExtension, SessionExtension } from './extension.ts';
 
 /** The inspector's data sources besides the tree. */
 export interface InspectorSources {
-  /** The source of the Apps, Servers and Messages pages. Without it, they are unavailable. */
-  readonly mesh?: MeshSource;
+  /** The data source of the extension's pages, if the tree is a mesh. The inspector only passes it on. */
+  readonly mesh?: object;
   /** A directory of coverage files to show, besides `MESH_HOME/coverage`. */
   readonly coverageDir?: string;
   /**
@@ -47,22 +46,6 @@ export interface Member
   readonly tree: Tree;
 }
 
-/** Describes an action for the audit log. */
-function doneText(change: AppChange): string {
-  switch (change.what) {
-    case 'restart':
-      return 'restarted';
-    case 'stop':
-      return 'stopped';
-    case 'scale':
-      return `scaled to ${change.instances}`;
-    case 'rollback':
-      return change.generation === undefined
-        ? 'rolled back'
-        : `rolled back to generation ${change.generation}`;
-  }
-}
-
 /** How often stopped actors are removed while there are no viewers. */
 const FORGET_PERIOD_MS = 2_000;
 /** The polling interval for a watched keyed actor that is not awake in this process. */
@@ -77,10 +60,7 @@ export class Session {
   /** By tree name. */
   readonly #members = new Map<string, Member>();
   #worker: Worker | undefined;
-  readonly #views = new FollowedViews(undefined, (view, body) => {
-    const message = { type: 'view', view, body } as Extract<ServerMessage, { type: 'view' }>;
-    this.#notify({ type: 'view', message });
-  });
+  #extension: SessionExtension | undefined;
   #hasViewers = false;
   readonly #feeds = new Map<number, () => void>();
   /** The tree that the next Stately receiver gets. */
@@ -98,18 +78,23 @@ export class Session {
   #clustered: Member;
 
   /** Recording starts at once, so that the tree's first steps are captured while the server starts. */
-  constructor(tree: Tree, worker: Worker | undefined, sources: Omit<Member, 'tree'>) {
+  constructor(tree: Tree, sources: Omit<Member, 'tree'>) {
     const first = { ...sources, tree };
     this.#sources = this.#clustered = first;
     this.add(first);
-    if (worker) this.serveBy(worker);
   }
 
   get #tree(): Tree {
     return this.#clustered.tree;
   }
 
-  serveBy(worker: Worker): void {
+  serveBy(worker: Worker, extension?: InspectorExtension): void {
+    this.#extension = extension?.extendSession({
+      publish: (message) => this.#notify({ type: 'view', message }),
+      audit: (path, text) => this.#auditAction(path, text),
+      assertMayChange: () => this.#assertMayChange(this.#sources),
+    });
+
     this.#worker = worker;
     worker.on('message', (message: ToMain) => this.#onMessage(message));
     // A crash of the server thread must not affect the tree.
@@ -153,7 +138,7 @@ export class Session {
       ({ tree }) => tree.cluster && this.#members.get(tree.path)?.tree === tree,
     );
     this.#clustered = clustered ?? first;
-    this.#views.use(this.#sources.mesh);
+    this.#extension?.use(this.#sources.mesh);
     // On a team dashboard, the user's role decides instead.
     if (first.allowSend === undefined) return;
     const head = {
@@ -206,7 +191,7 @@ export class Session {
     if (this.#closing) return;
     if (message.type === 'looking') this.#poll(message.isOn);
     else if (message.type === 'watching') this.#watch(message.paths);
-    else if (message.type === 'following') this.#views.follow(message.views);
+    else if (message.type === 'following') this.#extension?.follow(message.views);
     else if (message.type === 'question') void this.#reply(message.id, message.question);
     else if (message.type === 'receiving') this.#feed(message.receiver, message.isOn);
     else if (message.type === 'send') this.#sendFor(message);
@@ -236,7 +221,7 @@ export class Session {
     clearInterval(this.#timer);
     this.#timer = undefined;
     this.#watched = [];
-    this.#views.follow([]);
+    this.#extension?.follow([]);
   }
 
   #flush(): void {
@@ -331,27 +316,15 @@ export class Session {
           (chart) => chart && coverageView(chart, ...this.#coverageDirs()),
         );
       case 'view':
-        return viewOf(request.view, this.#sources.mesh);
+        return this.#extension?.reply(request);
       case 'flows':
       case 'flow':
       case 'flowChart':
       case 'sample':
         return flowsView(request, [...this.#members.values()]);
-      case 'appActors':
-        return askAppActors(this.#sources.mesh, request, this.#auditAction.bind(this));
-      case 'members':
-        return this.#sources.mesh?.serverList?.() ?? null;
-      case 'inspector':
-        return this.#sources.mesh?.inspectorOf?.(request.machine);
-      case 'traffic':
-        return this.#sources.mesh?.traffic?.(request.app, request.startsMs);
-      case 'run':
-        return this.#runJob(request.app, request.by);
-      case 'restart':
-      case 'rollback':
-      case 'scale':
-      case 'stop':
-        return this.#change(request);
+      default:
+        // The types know only the inspector's own requests, so a missing case does not compile.
+        return this.#extension?.reply(request satisfies never);
     }
   }
 
@@ -363,7 +336,7 @@ export class Session {
   }
 
   async #declaredMachines() {
-    const builtIn = (await this.#sources.mesh?.machines?.()) ?? [];
+    const builtIn = (await this.#extension?.machines()) ?? [];
     return declaredMachines(this.#trees, this.#recorder.actors(), builtIn);
   }
 
@@ -391,44 +364,6 @@ export class Session {
       throw inspectError('MESH_ERR_INSPECT_READ_ONLY', 'The inspector is read-only for this tree.');
   }
 
-  async #runJob(app: string, by: string | undefined) {
-    this.#assertMayChange(this.#sources);
-    const { mesh } = this.#sources;
-    if (mesh?.startJob === undefined)
-      throw inspectError('MESH_ERR_INSPECT_UNKNOWN', `Cannot run ${app}: this tree is not a mesh.`);
-    const where = by === undefined ? 'from the dashboard' : `from the dashboard by ${by}`;
-    try {
-      const instance = await mesh.startJob(app);
-      this.#auditAction(app, `run started ${where}: ${instance}`);
-      this.#views.refresh();
-      return { app, instance };
-    } catch (error) {
-      this.#auditAction(app, `run ${where} was refused: ${String(error)}`);
-      throw error;
-    }
-  }
-
-  async #change(change: AppChange): Promise<{ readonly app: string; readonly generation: number }> {
-    this.#assertMayChange(this.#sources);
-    const { app, what, by } = change;
-    const { mesh } = this.#sources;
-    if (mesh === undefined)
-      throw inspectError(
-        'MESH_ERR_INSPECT_UNKNOWN',
-        `The ${what} of ${app} is not possible: this tree is not a mesh.`,
-      );
-    const where = by === undefined ? 'from the dashboard' : `from the dashboard by ${by}`;
-    try {
-      const { generation } = await applyChange(mesh, change);
-      this.#auditAction(app, `${doneText(change)} ${where}: generation ${generation}`);
-      this.#views.refresh();
-      return { app, generation };
-    } catch (error) {
-      this.#auditAction(app, `${what} ${where} was refused: ${String(error)}`);
-      throw error;
-    }
-  }
-
   #sendFor({ viewer, path, event }: Send): void {
     const maySend = this.#members.get(rootOf(path))?.allowSend !== false;
     const ok = maySend && this.#trees.at(path, (tree, own) => tree.send(own, event)) === true;
@@ -444,22 +379,8 @@ export class Session {
 const messageOf = (path: string, details: ActorDetails | undefined): ServerMessage =>
   details ? { type: 'details', details } : { type: 'absent', path };
 
-function applyChange(mesh: MeshSource, change: AppChange): Promise<Pick<Plan, 'generation'>> {
-  const { app, by, since } = change;
-  switch (change.what) {
-    case 'restart':
-      return mesh.restart(app, by, since);
-    case 'stop':
-      return mesh.stopApp(app, by, since);
-    case 'rollback':
-      return mesh.rollback(app, change.generation, by, since);
-    case 'scale':
-      return mesh.scale({ app, min: change.instances, max: change.instances }, by, since);
-  }
-}
-
 function errorJson(error: unknown): ErrorJson {
   if (error instanceof CodedError) return error.toJSON();
-  const found = errorMessage(error);
-  return inspectError('MESH_ERR_INSPECT_FAILED', `The request failed: ${found}`).toJSON();
+  const reason = errorMessage(error);
+  return inspectError('MESH_ERR_INSPECT_FAILED', `The request failed: ${reason}`).toJSON();
 }

@@ -18,14 +18,15 @@ import type { Context, Hono } from 'hono';
 import type { WebSocket } from 'ws';
 import * as z from 'zod';
 import { jsonIn } from '../../../machines/kernel/json.ts';
-import { type Env, refuse } from '../../library/inspector/server/replies.ts';
+import { type Env, refuse, refused } from '../../library/inspector/server/replies.ts';
 import type { Authenticator } from '../../library/inspector/server/authenticator.ts';
 import type { AuthHeaders, AuthenticatedUser } from '../../library/inspector/server/user.ts';
-import type { LoggedIn } from '../../library/inspector/ui/wire.types.ts';
+import type { LoggedIn } from '../../dashboard/ui/views.types.ts';
 import { nameIn } from '../../system/allowed-hosts.ts';
 import { mayChange, mayView } from '../access/permissions.ts';
 import { SESSION_MS, type Logins, type Owner, type Secret } from './logins.ts';
 import { Passkeys, type Site } from './passkeys.ts';
+import { dashboardError } from '../../dashboard/errors.ts';
 
 const COOKIE = '__Host-mesh';
 /** The WebSocket close code for an expired or revoked session. */
@@ -54,7 +55,7 @@ interface Id {
 }
 
 export class DashboardAuth implements Authenticator {
-  readonly refusal = 'MESH_ERR_INSPECT_LOGIN';
+  readonly refusal = loginError;
   readonly head = '<meta name="logins">';
   readonly #host: string;
   readonly #logins: Logins;
@@ -141,9 +142,8 @@ export class DashboardAuth implements Authenticator {
           ? await this.#logins.redeem(body.data.link)
           : await this.#byPasskey(context, body.data.passkey);
       if (found === undefined)
-        return refuse(
+        return refuseLogin(
           context,
-          'MESH_ERR_INSPECT_LOGIN',
           'link' in body.data
             ? 'This login link has already been used or has expired.'
             : "This passkey is not registered here, or its owner's access was revoked.",
@@ -178,7 +178,7 @@ export class DashboardAuth implements Authenticator {
         (await verified(() => this.#passkeys.add(owner, body.data.passkey, site))) === true;
       return isAdded
         ? context.json(this.#loginInfo(owner), 201)
-        : refuse(context, 'MESH_ERR_INSPECT_LOGIN', 'This passkey cannot be added.');
+        : refuseLogin(context, 'This passkey cannot be added.');
     });
     app.delete('/api/passkeys/:id', async (context) => {
       const owner = this.#ownerOf(context.req.header());
@@ -213,8 +213,13 @@ export class DashboardAuth implements Authenticator {
   }
 }
 
+const loginError = (message: string) => dashboardError('MESH_ERR_INSPECT_LOGIN', message);
+
+const refuseLogin = (context: Context<Env>, message: string): Response =>
+  refused(context, loginError(message).toJSON());
+
 const notLoggedIn = (context: Context<Env>): Response =>
-  refuse(context, 'MESH_ERR_INSPECT_LOGIN', 'You are not logged in.');
+  refuseLogin(context, 'You are not logged in.');
 
 /** Maps the library's verification errors to undefined. */
 async function verified<Value>(verify: () => Promise<Value>): Promise<Value | undefined> {

@@ -2,8 +2,8 @@
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { HostClaim, Plan } from '../../../machines/workload/plan.ts';
 import type { RoutingTable } from '../../edge/routing-table.ts';
-import { inspectError } from '../../library/inspector/errors.ts';
 import { RECORDING_BYTES_MAX } from '../../library/inspector/recording/bounds.ts';
+import { dashboardError } from '../../dashboard/errors.ts';
 
 /**
  * Call this before assigning hosts to an app. Throws MESH_ERR_INSPECT_HOST_TAKEN if one of them is
@@ -15,7 +15,7 @@ export function refuseDashboardHost(
 ): void {
   const taken = hosts.find(({ host }) => host === pageHost);
   if (taken !== undefined)
-    throw inspectError(
+    throw dashboardError(
       'MESH_ERR_INSPECT_HOST_TAKEN',
       `The host ${taken.host} is reserved for the mesh dashboard.`,
     );

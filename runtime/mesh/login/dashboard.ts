@@ -12,7 +12,7 @@ import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { ChildSpec } from '../../../supervisor/index.ts';
 import { inspectError } from '../../library/inspector/errors.ts';
 import { serveInThread } from '../../library/inspector/inspector.ts';
-import { pageDir } from '../../library/inspector/page-dir.ts';
+import { DASHBOARD } from '../../dashboard/dashboard.ts';
 import { type InspectorSources, Session } from '../../library/inspector/session.ts';
 import { openSocketPath } from '../../system/socket/socket-path.ts';
 import type { Remote } from '../../system/process-calls.ts';
@@ -25,6 +25,7 @@ import type { PageControl, PageLinkRequest } from './dashboard-control.ts';
 import { publishDashboard } from './dashboard-host.ts';
 import type { DashboardThread, DashboardThreadOptions } from './dashboard.worker.ts';
 import { callsOverPort } from './port-calls.ts';
+import { dashboardError } from '../../dashboard/errors.ts';
 
 /** The thread's heap limit in MiB. Exceeding it terminates only the thread. */
 const HEAP_MB_MAX = 1_024;
@@ -56,7 +57,7 @@ export function openDashboard(
 
 const noHost = (): Promise<never> =>
   Promise.reject(
-    inspectError(
+    dashboardError(
       'MESH_ERR_INSPECT_NO_HOST',
       'The dashboard of this mesh has no host name configured.',
     ),
@@ -154,7 +155,7 @@ class ServedDashboard implements Dashboard {
     if (user === undefined) return { name: operator, isOperator: true };
     const found = (await readUsers(this.#parts.paths.home)).find(({ name }) => name === user);
     if (found === undefined)
-      throw inspectError('MESH_ERR_INSPECT_LOGIN', `This mesh has no user named ${user}.`, {
+      throw dashboardError('MESH_ERR_INSPECT_LOGIN', `This mesh has no user named ${user}.`, {
         hint: 'List all users with `mesh access ls`, or omit the name to get a link with full access.',
       });
     const { name, since } = found;
@@ -209,7 +210,7 @@ class ServedDashboard implements Dashboard {
     const options: DashboardThreadOptions = {
       title: this.#host,
       hasMesh: true,
-      pageDir: await pageDir(),
+      pageDir: await DASHBOARD.pageDir(),
       host: this.#host,
       socket: this.#socket.path,
       logins: loginsPath(paths.home),
@@ -226,7 +227,10 @@ class ServedDashboard implements Dashboard {
     const { worker } = await serveInThread(started, this.#socket.path);
     const ended = new Promise<void>((resolve) => void worker.once('exit', () => resolve()));
     this.#users = JSON.stringify(users);
-    return { session: new Session(tree, worker, this.#sources), calls, ended };
+
+    const session = new Session(tree, this.#sources);
+    session.serveBy(worker, DASHBOARD);
+    return { session, calls, ended };
   }
 
   async #readUsers(): Promise<readonly User[] | null> {

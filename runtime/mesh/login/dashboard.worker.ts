@@ -11,6 +11,7 @@ import type { User } from '../access/permissions.ts';
 import { Logins, type Owner, type Secret } from './logins.ts';
 import { callsOverPort } from './port-calls.ts';
 import { DashboardAuth } from './dashboard-auth.ts';
+import { dashboardServer } from '../../dashboard/server/dashboard-server.ts';
 
 export interface DashboardThreadOptions extends ServerOptions {
   readonly host: string;
@@ -54,7 +55,10 @@ async function serve({ port, ...options }: DashboardThreadOptions): Promise<void
   });
   // Remove a stale socket left by a killed runtime.
   rmSync(options.socket, { force: true });
-  await serveInspector({ ...options, authenticator, listen: { path: options.socket } });
+  await serveInspector(
+    { ...options, authenticator, listen: { path: options.socket } },
+    dashboardServer,
+  );
 }
 
 try {

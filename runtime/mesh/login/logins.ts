@@ -10,7 +10,8 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import { inspectError } from '../../library/inspector/errors.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
-import { type User } from '../access/permissions.ts';
+import type { User } from '../access/permissions.ts';
+import { dashboardError } from '../../dashboard/errors.ts';
 
 /** Long enough to send the link to a colleague who is at their desk. */
 const LINK_MS = 15 * 60_000;
@@ -103,7 +104,7 @@ export class Logins {
     try {
       return new Logins(path, fileSchema.parse(JSON.parse(text)), now);
     } catch (cause) {
-      throw inspectError('MESH_ERR_INSPECT_LOGIN', `The logins in ${path} cannot be read.`, {
+      throw dashboardError('MESH_ERR_INSPECT_LOGIN', `The logins in ${path} cannot be read.`, {
         cause,
         hint: 'Remove the file. All users must then log in again with a new link.',
       });

@@ -2,7 +2,7 @@
  * Adds health data to the tree for `mesh tree` and `mesh doctor`: each task's last run, and which
  * children are crash-looping.
  */
-import { lastRunOf } from '../../../machines/background/periodic.machine.ts';
+import { lastRunOf } from '../../../machines/kernel/last-run.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { LastError, Tree, TreeNode } from '../../../supervisor/index.ts';
 

@@ -1,11 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { fromPromise } from 'xstate';
 import { periodic, type PeriodicTask } from '../../../actors/background/periodic.actor.ts';
-import { lastRunOf, periodicMachine } from '../../../machines/background/periodic.machine.ts';
+import { periodicMachine } from '../../../machines/background/periodic.machine.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 import { periodicModel } from '../../../runtime/built-in-machines/models/periodic-model.ts';
 import { SupervisedWorld } from '../../support/supervised.ts';
 import { settle } from '../../support/virtual-clock.ts';
+import { lastRunOf } from '../../../machines/kernel/last-run.ts';
 
 modelWalk(periodicMachine, {
   models: [periodicModel],

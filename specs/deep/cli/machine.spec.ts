@@ -2,7 +2,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { MACHINES } from '../../../runtime/built-in-machines/catalog.ts';
 import { chartOf } from '../../../runtime/library/charts/chart.ts';
-import { coverageView } from '../../../runtime/dashboard/views/views.ts';
+import { coverageView } from '../../../runtime/library/inspector/views/coverage-view.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
 

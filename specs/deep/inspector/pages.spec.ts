@@ -11,6 +11,7 @@ import {
   viewer,
 } from '../../support/inspector/inspector-world.ts';
 import { scratch } from '../../support/scratch.ts';
+import '../../../runtime/dashboard/register.ts';
 
 const ROLLBACK = '/api/workloads/hello/rollback';
 

@@ -12,6 +12,7 @@ import {
   viewer,
 } from '../../support/inspector/inspector-world.ts';
 import { bearer, sessionOf } from '../../support/inspector/session.ts';
+import '../../../runtime/dashboard/register.ts';
 
 describe('a recording that is uploaded to the inspector', () => {
   it('is shown beside the live tree, and can be replayed', async () => {

@@ -1,7 +1,7 @@
 /** What the Actors tab of an app adds to the Cluster page. */
 import { useErrorBoundary, useMemo } from 'preact/hooks';
 import { linkTo, seesAll, type DrawnChart } from '../../../library/inspector/ui/store.ts';
-import type { ClusterView } from '../views.types.ts';
+import type { ClusterView } from '../../../library/inspector/ui/views.types.ts';
 import { ChartFrame } from '../../../library/inspector/ui/parts/chart/chart-frame.tsx';
 import { Panel } from '../../../library/inspector/ui/parts/panel.tsx';
 

@@ -1,7 +1,7 @@
 /** Labels for app states, and helpers that select from an app's deployments. */
 import { shortDigest } from '../../../library/inspector/ui/names.ts';
 import type { DeploymentLine, WorkloadLine } from '../views.types.ts';
-import type { Severity } from '../severity.ts';
+import type { Severity } from '../../../library/inspector/ui/parts/severity.ts';
 
 interface StateLabel {
   readonly severity: Severity;

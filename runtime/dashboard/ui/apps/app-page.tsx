@@ -1,10 +1,5 @@
-import {
-  linkToActor,
-  mayChangeApps,
-  now,
-  seesAll,
-  views,
-} from '../../../library/inspector/ui/store.ts';
+import { linkToActor, views } from '../store.ts';
+import { mayChangeApps, now, seesAll } from '../../../library/inspector/ui/store.ts';
 import { counted, duration, when, day } from '../../../library/inspector/ui/names.ts';
 import type {
   AppDisk,
@@ -15,7 +10,7 @@ import type {
   DeploymentLine,
 } from '../views.types.ts';
 import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';
-import type { Severity } from '../severity.ts';
+import type { Severity } from '../../../library/inspector/ui/parts/severity.ts';
 import { Unavailable } from '../unavailable.tsx';
 import { Badge } from '../../../library/inspector/ui/parts/status.tsx';
 import { Panel } from '../../../library/inspector/ui/parts/panel.tsx';

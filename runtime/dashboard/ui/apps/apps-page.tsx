@@ -1,5 +1,6 @@
 import { useRef, useState } from 'preact/hooks';
-import { linkTo, now, route, seesAll, views } from '../../../library/inspector/ui/store.ts';
+import { linkTo, now, route, seesAll } from '../../../library/inspector/ui/store.ts';
+import { views } from '../store.ts';
 import { figure, when } from '../../../library/inspector/ui/names.ts';
 import { axisMax, CHART_MS, positionOf } from '../spark-path.ts';
 import type { Series, ServerAgents, WorkloadLine, WorkloadsView } from '../views.types.ts';
@@ -51,7 +52,7 @@ const NoApps = () => (
   </section>
 );
 
-/** The most incidents to show. `mesh notify ls` lists all of them. */
+/** The most incidents to show. `mesh alerts ls` lists all of them. */
 const PROBLEMS_MAX = 5;
 
 const rank = (app: WorkloadLine): number =>

@@ -1,13 +1,9 @@
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { changeApp, type Change } from '../../../library/inspector/ui/api.ts';
+import { changeApp, type Change } from '../api.ts';
 import { counted } from '../../../library/inspector/ui/names.ts';
-import {
-  lastChange,
-  mayChangeApps,
-  seesAll,
-  type LastChange,
-} from '../../../library/inspector/ui/store.ts';
+import { lastChange, type LastChange } from '../store.ts';
+import { mayChangeApps, seesAll } from '../../../library/inspector/ui/store.ts';
 import type { DeploymentLine, WorkloadLine } from '../views.types.ts';
 import { Icon, type IconName } from '../../../library/inspector/ui/parts/icon.tsx';
 import { rollbackTarget, versionOf, versionsBefore } from './app-labels.ts';

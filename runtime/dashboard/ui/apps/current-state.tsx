@@ -1,7 +1,7 @@
 import { actors, linkTo, log, now } from '../../../library/inspector/ui/store.ts';
 import { eventName } from '../../../library/inspector/ui/names.ts';
 import { RECENT_MS, outerState, presentStates, type Move } from '../present-states.ts';
-import { appOfSlot } from '../../../library/inspector/ui/tree-rows.ts';
+import { appOfSlot } from '../app-names.ts';
 import type { ActorRow } from '../../../library/inspector/ui/wire.types.ts';
 import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';
 

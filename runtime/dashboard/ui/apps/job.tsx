@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { runJob } from '../../../library/inspector/ui/api.ts';
+import { runJob } from '../api.ts';
 import {
   counted,
   day,

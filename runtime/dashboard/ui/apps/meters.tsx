@@ -1,6 +1,6 @@
 import type { ComponentChild } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { loadTraffic } from '../../../library/inspector/ui/api.ts';
+import { loadTraffic } from '../api.ts';
 import { counted, day } from '../../../library/inspector/ui/names.ts';
 import { axisMax, CHART_MS, perMinute } from '../spark-path.ts';
 import { isLive, now } from '../../../library/inspector/ui/store.ts';

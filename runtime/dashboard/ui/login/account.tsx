@@ -2,7 +2,7 @@ import { useState } from 'preact/hooks';
 import { account, addPasskey, canUsePasskeys, logOut, removePasskey } from './login.ts';
 import { day } from '../../../library/inspector/ui/names.ts';
 import { showToast } from '../../../library/inspector/ui/store.ts';
-import type { LoggedIn } from '../../../library/inspector/ui/wire.types.ts';
+import type { LoggedIn } from '../views.types.ts';
 import { Dialog } from '../../../library/inspector/ui/parts/panel.tsx';
 import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';
 

@@ -3,7 +3,7 @@
  * HttpOnly cookie, so this module only knows which user is logged in.
  */
 import { signal } from '@preact/signals';
-import type { LoggedIn } from '../../../library/inspector/ui/wire.types.ts';
+import type { LoggedIn } from '../views.types.ts';
 
 /** Whether this dashboard uses logins. If not, it is opened with a URL from `mesh inspect`. */
 export const hasLogins = document.querySelector('meta[name=logins]') !== null;

@@ -1,4 +1,5 @@
-import { now, views } from '../../../library/inspector/ui/store.ts';
+import { now } from '../../../library/inspector/ui/store.ts';
+import { views } from '../store.ts';
 import { Empty } from '../../../library/inspector/ui/parts/panel.tsx';
 import { Message } from './message.tsx';
 import { Unavailable } from '../unavailable.tsx';

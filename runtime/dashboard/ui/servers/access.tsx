@@ -1,7 +1,7 @@
 import type { CoordinatorView, PolicyEntry } from '../../../coordinator/coordinator-view.ts';
 import { shortDigest } from '../../../library/inspector/ui/names.ts';
 import type { AccessEnd, AccessLine } from '../views.types.ts';
-import type { Severity } from '../severity.ts';
+import type { Severity } from '../../../library/inspector/ui/parts/severity.ts';
 import { Badge } from '../../../library/inspector/ui/parts/status.tsx';
 import { Unavailable, type MeshPart } from '../unavailable.tsx';
 import { Table } from '../../../library/inspector/ui/parts/panel.tsx';

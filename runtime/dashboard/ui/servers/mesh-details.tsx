@@ -3,13 +3,8 @@ import type { CoordinatorView } from '../../../coordinator/coordinator-view.ts';
 import { now, linkTo } from '../../../library/inspector/ui/store.ts';
 import { ago, day, duration, shortDigest } from '../../../library/inspector/ui/names.ts';
 import type { PeerLine } from '../views.types.ts';
-import {
-  isNearEnd,
-  peerSeverity,
-  relaySeverity,
-  STATE_SEVERITIES,
-  type Severity,
-} from '../severity.ts';
+import { isNearEnd, peerSeverity, relaySeverity, STATE_SEVERITIES } from '../severity.ts';
+import type { Severity } from '../../../library/inspector/ui/parts/severity.ts';
 import { Figure, Panel, Table } from '../../../library/inspector/ui/parts/panel.tsx';
 import { Badge } from '../../../library/inspector/ui/parts/status.tsx';
 import { Icon } from '../../../library/inspector/ui/parts/icon.tsx';

@@ -1,10 +1,11 @@
-import { linkTo, now, views } from '../../../library/inspector/ui/store.ts';
+import { linkTo, now } from '../../../library/inspector/ui/store.ts';
+import { views } from '../store.ts';
 import { ago, counted, duration, figure, timeOfDay } from '../../../library/inspector/ui/names.ts';
 import type { ServerLine, ServerLoad, RoomLine } from '../views.types.ts';
 import { Marks, markOf, marksText, Memory, Value, sized, Spark, YAxis } from '../apps/marks.tsx';
 import { useInView } from '../in-view.ts';
 import { Badge } from '../../../library/inspector/ui/parts/status.tsx';
-import type { Severity } from '../severity.ts';
+import type { Severity } from '../../../library/inspector/ui/parts/severity.ts';
 import { MeshDetails } from './mesh-details.tsx';
 import { Unavailable, type Known, type MeshPart } from '../unavailable.tsx';
 

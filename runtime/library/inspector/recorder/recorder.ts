@@ -3,7 +3,7 @@
  * steps. The cost per event is constant, and a context is only serialized when it is viewed.
  */
 import type { AnyMachineSnapshot, EventObject } from 'xstate';
-import { lastRunOf } from '../../../../machines/background/periodic.machine.ts';
+import { lastRunOf } from '../../../../machines/kernel/last-run.ts';
 import { causeOf, type ErrorCause } from '../../../../machines/kernel/coded-error.ts';
 import { SECRET } from '../../../../machines/kernel/secrets.ts';
 import type { SupervisorReport, Tree, TreeInspection } from '../../../../supervisor/index.ts';

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isShallow, jsonIn } from '../../../../machines/kernel/json.ts';
 import type { Chart } from '../../charts/chart.ts';
 import { inspectError } from '../errors.ts';
-import type { RecordingInfo } from '../../../dashboard/ui/views.types.ts';
+import type { RecordingInfo } from '../ui/views.types.ts';
 import type { LogRow } from '../ui/wire.types.ts';
 import { LINE_CHARACTERS_MAX, RECORDING_BYTES_MAX, RECORDING_LINES_MAX } from './bounds.ts';
 import {
@@ -102,7 +102,7 @@ function headerOf(line: string): Header {
   if (data.version > VERSION)
     throw inspectError(
       'MESH_ERR_INSPECT_RECORDING_NEWER',
-      `The recording has format version ${data.version} (written by mesh ${data.writer}), but this release reads only version ${VERSION}.`,
+      `The recording has format version ${data.version} (written by release ${data.writer}), but this release reads only version ${VERSION}.`,
     );
   return data;
 }

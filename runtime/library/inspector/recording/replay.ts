@@ -3,7 +3,7 @@ import { drawnChart } from '../../charts/chart.ts';
 import { machineRows } from '../recorder/chart-registry.ts';
 import { STEPS_MAX } from '../recorder/ring.ts';
 import type { InspectorRequest } from '../server/link.types.ts';
-import type { RecordingInfo } from '../../../dashboard/ui/views.types.ts';
+import type { RecordingInfo } from '../ui/views.types.ts';
 import type { ActorDetails, Json, LogRow, MachineRow, Step, ActorRow } from '../ui/wire.types.ts';
 import type { RecordedPath, Recorded } from './read-recording.ts';
 

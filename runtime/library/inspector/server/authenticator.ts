@@ -2,13 +2,14 @@
 import type { Hono } from 'hono';
 import { isAllowedHost } from '../../../system/allowed-hosts.ts';
 import { FOLLOW_KEY_HEADER, RUN_HEADER } from '../ui/session-protocols.ts';
-import { type Env, type InspectCode, refuse } from './replies.ts';
+import { type Env, refuse } from './replies.ts';
 import { type Sessions, isSameOrigin } from './sessions.ts';
 import type { AuthHeaders, AuthenticatedUser } from './user.ts';
+import type { CodedError } from '../../../../machines/kernel/coded-error.ts';
 
 export interface Authenticator {
-  /** The error code for unauthenticated requests. Default MESH_ERR_INSPECT_TOKEN. */
-  readonly refusal?: InspectCode;
+  /** Creates the error for an unauthenticated request. Default MESH_ERR_INSPECT_TOKEN. */
+  readonly refusal?: (message: string) => CodedError;
   /**
    * HTML for the document's head that selects the UI's login method. By default, the UI uses the
    * token in its URL.

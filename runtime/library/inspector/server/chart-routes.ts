@@ -1,14 +1,11 @@
 import type { Context, Hono } from 'hono';
 import type { Chart } from '../../charts/chart.ts';
 import type { Json } from '../ui/wire.types.ts';
-import { respondWith, type Reply, type Env } from './replies.ts';
+import { respondWith, type Env, type Ask } from './replies.ts';
 import type { InspectorRequest } from './link.types.ts';
 
 /** Serves charts with a `layout` for scripts. The page lays out its own, and sends `Prefer: return=minimal` (RFC 7240). */
-export function addChartRoutes(
-  app: Hono<Env>,
-  ask: (context: Context<Env>, request: InspectorRequest) => Promise<Reply>,
-): void {
+export function addChartRoutes(app: Hono<Env>, ask: Ask): void {
   const respond = async (context: Context<Env>, request: InspectorRequest): Promise<Response> => {
     if (context.req.header('prefer') === 'return=minimal')
       return respondWith(context, ask(context, request));

@@ -1,12 +1,9 @@
-/**
- * The routes of the Cluster page, and with `?app=NAME` of an app's Actors tab. Commands need the
- * permission to send events, or to change that app.
- */
+/** The routes of the Cluster page. */
 import type { Context, Hono } from 'hono';
 import { z } from 'zod';
 import { jsonIn } from '../../../../machines/kernel/json.ts';
-import { respondWith, refuse, type Reply, type Env } from './replies.ts';
-import type { ClusterRequest, InspectorRequest } from './link.types.ts';
+import { respondWith, refuse, type Reply, type Env, type Ask } from './replies.ts';
+import type { ClusterRequest } from './link.types.ts';
 
 /** A repair carries a whole snapshot. */
 const BODY_BYTES_MAX = 8 * 1024 * 1024;
@@ -31,17 +28,26 @@ const COMMAND = z.discriminatedUnion('command', [
   }),
 ]);
 
-export function addClusterRoutes(
-  app: Hono<Env>,
-  askTree: (context: Context<Env>, request: InspectorRequest) => Promise<Reply>,
-): void {
-  const ask = (context: Context<Env>, request: ClusterRequest): Promise<Reply> => {
-    const [name, by] = [context.req.query('app'), context.get('user').name];
-    return askTree(
-      context,
-      name ? { what: 'appActors', app: name, question: request, by } : request,
-    );
-  };
+/** The keyed actors that a request is about, and what its user may do with them. */
+export interface ClusterScope {
+  readonly mayCommand: boolean;
+  readonly readOnlyMessage: string;
+  readonly ask: (request: ClusterRequest) => Promise<Reply>;
+}
+
+/** Returns undefined if the request is about the inspected tree. */
+export type FindClusterScope = (context: Context<Env>) => ClusterScope | undefined;
+
+export function addClusterRoutes(app: Hono<Env>, askTree: Ask, findScope?: FindClusterScope): void {
+  const scopeFor = (context: Context<Env>): ClusterScope =>
+    findScope?.(context) ?? {
+      mayCommand: context.get('user').canSend,
+      readOnlyMessage:
+        'The inspector is read-only. Start it with `allowSend: true` to change actors.',
+      ask: (request) => askTree(context, request),
+    };
+  const ask = (context: Context<Env>, request: ClusterRequest) => scopeFor(context).ask(request);
+
   app.get('/api/cluster', (context) => {
     const { find = '', supervisor, state, suspended, after } = context.req.query();
     const isSuspended = suspended === 'true' || undefined;
@@ -54,17 +60,12 @@ export function addClusterRoutes(
     const page = before ? { before: Number(before) } : {};
     return respondWith(context, ask(context, { what: 'stored', path, ...page }));
   });
+
   for (const what of ['preview', 'command'] as const)
     app.post(`/api/cluster/${what}`, async (context) => {
-      const [user, name] = [context.get('user'), context.req.query('app')];
-      if (name && !(user.canChange && user.mayChange(name)))
-        return refuse(context, 'MESH_ERR_INSPECT_READ_ONLY', 'This dashboard is read-only.');
-      if (!name && !user.canSend)
-        return refuse(
-          context,
-          'MESH_ERR_INSPECT_READ_ONLY',
-          'The inspector is read-only. Start it with `allowSend: true` to change actors.',
-        );
+      const { mayCommand, readOnlyMessage } = scopeFor(context);
+      if (!mayCommand) return refuse(context, 'MESH_ERR_INSPECT_READ_ONLY', readOnlyMessage);
+
       const fits = Number(context.req.header('content-length') ?? Number.NaN) <= BODY_BYTES_MAX;
       const body = COMMAND.safeParse(fits ? jsonIn(await context.req.text()) : undefined);
       if (body.success) return respondWith(context, ask(context, { what, order: body.data }));

@@ -8,18 +8,18 @@ import type { Server } from 'node:http';
 import type { ListenOptions } from 'node:net';
 import { parentPort } from 'node:worker_threads';
 import { createAdaptorServer } from '@hono/node-server';
+import type { Hono } from 'hono';
 import type { WebSocket } from 'ws';
 import { CodedError } from '../../../../machines/kernel/coded-error.ts';
-import { createApp } from './app.ts';
-import { type Authenticator } from './authenticator.ts';
-import { RemoteInspectors } from '../../../dashboard/server/remote-inspectors.ts';
+import type { Authenticator } from './authenticator.ts';
 import type { Head, InspectorRequest, ServerOptions, ToMain, ToServer } from './link.types.ts';
-import { PendingRequests } from './replies.ts';
+import { PendingRequests, type Env } from './replies.ts';
 import { Recordings, ReplayViewer } from './recordings.ts';
 import { Rows } from './rows.ts';
-import { Viewers } from './viewers.ts';
+import type { Viewers, ViewersOptions } from './viewers.ts';
 import { WebSocketRouter, write, type WebSocketRoute } from './websocket-router.ts';
 import { OneTimeToken } from './sessions.ts';
+import type { AppOptions } from './app.ts';
 
 export interface InspectorServerOptions extends ServerOptions {
   readonly authenticator: Authenticator;
@@ -29,39 +29,40 @@ export interface InspectorServerOptions extends ServerOptions {
   readonly onHead?: (head: Head) => void;
 }
 
+interface ServerParts {
+  readonly app: Hono<Env>;
+  readonly viewers: Viewers;
+  /** Takes over a WebSocket that asks for another server with `?machine=NAME`. */
+  readonly joinRemote?: (server: string, socket: WebSocket) => void;
+}
+
+/** Creates the routes and views to serve. `Extra` is the type of their own requests to the main thread. */
+export type CreateServerParts<Extra> = (options: AppOptions<Extra> & ViewersOptions) => ServerParts;
+
 const notify = (message: ToMain): void => parentPort?.postMessage(message, []);
 
 /** Runs the server in this thread, and tells the main thread whether it started listening. */
-export async function serveInspector(options: InspectorServerOptions): Promise<void> {
+export async function serveInspector<Extra>(
+  options: InspectorServerOptions,
+  createParts: CreateServerParts<Extra>,
+): Promise<void> {
   const { authenticator, listen, onInvite } = options;
   const rows = new Rows();
   const pending = new PendingRequests((id, request) =>
     notify({ type: 'question', id, question: request }),
   );
-  const viewers = new Viewers({ ...options, rows, notify });
+  // The main thread passes the requests that it does not know to its extension.
+  const ask = (request: InspectorRequest | Extra) => pending.ask(request as InspectorRequest);
+
   const recordings = new Recordings();
+  const parts = createParts({ ...options, rows, recordings, ask, notify });
+  const { app, viewers } = parts;
   const stately = new StatelyRoute();
-  const ask = (request: InspectorRequest) => pending.ask(request);
-  const remotes = new RemoteInspectors(ask);
-  const app = createApp({ ...options, rows, recordings, remotes, ask });
   const router = new WebSocketRouter({
     authenticator,
-    routes: {
-      '/stately': stately,
-      '/live': {
-        find: ({ searchParams }, user) => {
-          if (user === undefined) return undefined;
-          const serverName = searchParams.get('machine');
-          if (serverName !== null)
-            return user.seesAll ? (socket) => remotes.join(serverName, socket) : undefined;
-          const id = searchParams.get('recording');
-          const replay = user.seesAll ? recordings.get(id) : undefined;
-          if (replay) return (socket) => void new ReplayViewer(replay, socket);
-          return id === null ? (socket) => viewers.join(socket, user) : undefined;
-        },
-      },
-    },
+    routes: { '/stately': stately, '/live': liveRoute(parts, recordings) },
   });
+
   const onMessage = (message: ToServer): void => {
     switch (message.type) {
       case 'all':
@@ -101,6 +102,7 @@ export async function serveInspector(options: InspectorServerOptions): Promise<v
     }
   };
   parentPort?.on('message', onMessage);
+
   try {
     if (options.recording !== undefined) await recordings.loadDefault(options.recording);
   } catch (error) {
@@ -108,6 +110,7 @@ export async function serveInspector(options: InspectorServerOptions): Promise<v
     notify({ type: 'failed', message: error.message, error: error.toJSON() });
     return;
   }
+
   const server = createAdaptorServer({ fetch: app.fetch }) as Server;
   server.on('error', (error) => notify({ type: 'failed', message: error.message }));
   server.on('upgrade', (request, socket, head) => router.upgrade(request, socket, head));
@@ -117,6 +120,26 @@ export async function serveInspector(options: InspectorServerOptions): Promise<v
     notify({ type: 'listening', port: typeof address === 'object' ? (address?.port ?? 0) : 0 });
   });
 }
+
+/** The WebSocket route for browsers, which selects another server, a recording or the live trees. */
+const liveRoute = (
+  { viewers, joinRemote }: ServerParts,
+  recordings: Recordings,
+): WebSocketRoute => ({
+  find: ({ searchParams }, user) => {
+    if (user === undefined) return undefined;
+
+    const server = searchParams.get('machine');
+    if (server !== null)
+      return user.seesAll && joinRemote ? (socket) => joinRemote(server, socket) : undefined;
+
+    const id = searchParams.get('recording');
+    const replay = user.seesAll ? recordings.get(id) : undefined;
+    if (replay) return (socket) => void new ReplayViewer(replay, socket, viewers.parse);
+
+    return id === null ? (socket) => viewers.join(socket, user) : undefined;
+  },
+});
 
 /**
  * The WebSocket route for `@statelyai/inspect` receivers, which have no session and send nothing.

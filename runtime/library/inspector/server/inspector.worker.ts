@@ -1,21 +1,6 @@
-/** The worker thread of a local inspector, which listens on 127.0.0.1 and uses one-time tokens. */
-import { workerData } from 'node:worker_threads';
-import { releaseMemoryWhenIdle } from '../../../system/idle-memory.ts';
-import { sessionAuth } from './authenticator.ts';
-import { serveInspector } from './inspector-server.ts';
-import type { LocalServerOptions } from './link.types.ts';
-import { Sessions } from './sessions.ts';
+/** The worker thread of an inspector without an extension. */
+import { createApp } from './app.ts';
+import { serveOnLoopback } from './loopback.ts';
+import { Viewers } from './viewers.ts';
 
-releaseMemoryWhenIdle();
-const options = workerData as LocalServerOptions;
-const sessions = new Sessions();
-sessions.followKey = options.followKey;
-const permissions = { canSend: false, canChange: false };
-await serveInspector({
-  ...options,
-  authenticator: sessionAuth({ ...options, sessions, permissions }),
-  listen: { host: '127.0.0.1', port: options.port },
-  onInvite: (token, tree) => sessions.invite(token, tree),
-  onHead: ({ sendsTo, canChange }) =>
-    Object.assign(permissions, { canSend: sendsTo.length > 0, canChange }),
-});
+await serveOnLoopback((options) => ({ app: createApp(options), viewers: new Viewers(options) }));

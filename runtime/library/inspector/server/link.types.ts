@@ -3,8 +3,8 @@
  * running older release starts the new thread, so types and keys must not change.
  */
 import type { ErrorJson } from '../../../../machines/kernel/coded-error.ts';
-import type { ClusterPage, KeyedCommand, ViewName } from '../../../dashboard/ui/views.types.ts';
-import type { Json, ServerMessage } from '../ui/wire.types.ts';
+import type { KeyedCommand, ClusterPage } from '../ui/views.types.ts';
+import type { Json, ServerMessage, ViewMessage } from '../ui/wire.types.ts';
 import type { Delta } from '../recorder/recorder.ts';
 
 /** The server thread's `workerData`. */
@@ -38,7 +38,7 @@ export type ToServer =
   | { readonly type: 'details'; readonly path: string; readonly message: ServerMessage }
   | { readonly type: 'answer'; readonly id: number; readonly body: Json | undefined }
   | { readonly type: 'answer'; readonly id: number; readonly error: ErrorJson }
-  | { readonly type: 'view'; readonly message: Extract<ServerMessage, { type: 'view' }> }
+  | { readonly type: 'view'; readonly message: ViewMessage }
   | { readonly type: 'sent'; readonly viewer: number; readonly message: ServerMessage }
   | { readonly type: 'head'; readonly head: Head }
   /** Replaces the tree's unused token, or only revokes it if there is no `token`. */
@@ -53,37 +53,16 @@ export type FlowsRequest =
 
 export type InspectorRequest =
   | FlowsRequest
-  | { readonly what: 'tree' | 'log' | 'machines' | 'members' }
-  | { readonly what: 'inspector'; readonly machine: string }
-  | { readonly what: 'traffic'; readonly app: string; readonly startsMs: readonly number[] }
+  | { readonly what: 'tree' | 'log' | 'machines' }
   | { readonly what: 'machine' | 'coverage'; readonly key: string }
-  | { readonly what: 'view'; readonly view: ViewName }
+  | { readonly what: 'view'; readonly view: string }
   | ClusterRequest
-  | {
-      readonly what: 'appActors';
-      readonly app: string;
-      readonly question: ClusterRequest;
-      readonly by?: string | undefined;
-    }
-  | AppChange
-  | { readonly what: 'run'; readonly app: string; readonly by?: string }
   | { readonly what: 'actor'; readonly path: string };
 
 export type ClusterRequest =
   | { readonly what: 'cluster'; readonly find: string; readonly page?: ClusterPage | undefined }
   | { readonly what: 'stored'; readonly path: string; readonly before?: number | undefined }
   | { readonly what: 'preview' | 'command'; readonly order: KeyedCommand };
-
-/** An action on an app. `by` is the logged-in user, and is absent for local access. */
-export type AppChange = {
-  readonly app: string;
-  readonly by?: string;
-  readonly since?: string | undefined;
-} & (
-  | { readonly what: 'restart' | 'stop' }
-  | { readonly what: 'rollback'; readonly generation?: number }
-  | { readonly what: 'scale'; readonly instances: number }
-);
 
 export type ToMain =
   | { readonly type: 'listening'; readonly port: number }
@@ -94,7 +73,7 @@ export type ToMain =
   | { readonly type: 'watching'; readonly paths: readonly string[] }
   /** A Stately receiver connected or disconnected. */
   | { readonly type: 'receiving'; readonly receiver: number; readonly isOn: boolean }
-  | { readonly type: 'following'; readonly views: readonly ViewName[] }
+  | { readonly type: 'following'; readonly views: readonly string[] }
   | { readonly type: 'question'; readonly id: number; readonly question: InspectorRequest }
   | {
       readonly type: 'send';

@@ -1,13 +1,13 @@
 /** Stores uploaded recordings and streams them to browsers. */
 import { randomUUID } from 'node:crypto';
-import type { RawData, WebSocket } from 'ws';
+import type { WebSocket } from 'ws';
 import { inspectError } from '../errors.ts';
 import { RECORDING_BYTES_MAX } from '../recording/bounds.ts';
 import { readRecording } from '../recording/read-recording.ts';
 import { Replay, type Moment } from '../recording/replay.ts';
-import type { OpenedRecording, ViewName } from '../../../dashboard/ui/views.types.ts';
-import type { ServerMessage } from '../ui/wire.types.ts';
-import { clientMessage } from './viewers.ts';
+import type { OpenedRecording } from '../ui/views.types.ts';
+import type { ServerMessage, ClientMessage } from '../ui/wire.types.ts';
+import type { Viewers } from './viewers.ts';
 import { refuseFrame, write } from './websocket-router.ts';
 
 /** The most recordings kept. Each can take about 200 MiB of memory. */
@@ -60,17 +60,16 @@ export class ReplayViewer {
   #cursor = 0;
   #watched: string | null = null;
 
-  constructor(replay: Replay, socket: WebSocket) {
+  constructor(replay: Replay, socket: WebSocket, parse: Viewers['parse']) {
     this.#replay = replay;
     this.#socket = socket;
     this.#moment = replay.moment();
-    socket.on('message', (data) => this.#onMessage(data));
+    socket.on('message', (data) => this.#onMessage(parse(socket, data)));
     // The close event that follows does the cleanup.
     socket.on('error', () => socket.terminate());
   }
 
-  #onMessage(data: RawData): void {
-    const message = clientMessage(this.#socket, data);
+  #onMessage(message: ClientMessage | undefined): void {
     if (message === undefined) return;
     switch (message.type) {
       case 'resume':
@@ -122,9 +121,9 @@ export class ReplayViewer {
     this.#send(details ? { type: 'details', details } : { type: 'absent', path });
   }
 
-  async #sendView(view: ViewName): Promise<void> {
+  async #sendView(view: string): Promise<void> {
     const body = await this.#replay.reply({ what: 'view', view });
-    this.#send({ type: 'view', view, body } as ServerMessage);
+    this.#send({ type: 'view', view, body });
   }
 
   #send(message: ServerMessage): void {

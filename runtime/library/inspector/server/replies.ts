@@ -53,7 +53,12 @@ export class PendingRequests {
 
 /** `user` is the authenticated caller of a route under `/api/`. */
 export type Env = { Bindings: HttpBindings; Variables: { user: AuthenticatedUser } };
-export type InspectCode = keyof typeof INSPECT_ERRORS;
+/** Sends a request to the source that the URL selects. `Extra` is the type of an extension's requests. */
+export type Ask<Extra = never> = (
+  context: Context<Env>,
+  request: InspectorRequest | Extra,
+) => Promise<Reply>;
+type InspectCode = keyof typeof INSPECT_ERRORS;
 
 const STATUS_OF: Readonly<Record<string, ContentfulStatusCode>> = {
   MESH_ERR_INSPECT_HOST: 403,

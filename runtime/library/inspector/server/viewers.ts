@@ -3,16 +3,7 @@ import type { RawData, WebSocket } from 'ws';
 import { z } from 'zod';
 import { isShallow, jsonIn } from '../../../../machines/kernel/json.ts';
 import type { Delta } from '../recorder/recorder.ts';
-import { changesBetween } from '../../../dashboard/ui/app-changes.ts';
-import { appOfSlot } from '../ui/tree-rows.ts';
-import type {
-  ViewName,
-  AppView,
-  Views,
-  WorkloadLine,
-  WorkloadsView,
-} from '../../../dashboard/ui/views.types.ts';
-import type { ClientMessage, ServerMessage } from '../ui/wire.types.ts';
+import type { ClientMessage, ServerMessage, ViewMessage } from '../ui/wire.types.ts';
 import type { AuthenticatedUser } from './user.ts';
 import type { Head, ToMain } from './link.types.ts';
 import type { Rows } from './rows.ts';
@@ -26,6 +17,23 @@ export interface ViewersOptions {
   readonly notify: (message: ToMain) => void;
 }
 
+/** Returns one browser's frame for a view whose JSON is `text`, or undefined if it has nothing new. */
+export type ViewEncoder = (message: ViewMessage, text: string) => string | undefined;
+
+/** An extension's views and permissions. Without one, there is nothing to follow. */
+interface ViewPolicy {
+  readonly hasView: (name: string) => boolean;
+  /** Returns an actor's group, by which a browser can limit its rows. */
+  readonly groupOf: (path: string) => string | undefined;
+  /** Returns the error if the user may not send this message. Everyone may resume and ping. */
+  readonly refusal: (
+    user: AuthenticatedUser,
+    message: ClientMessage,
+  ) => { readonly code: string; readonly message: string } | undefined;
+  /** Called each time that a browser follows a view. */
+  readonly createEncoder: (user: AuthenticatedUser, takesChanges: boolean) => ViewEncoder;
+}
+
 interface Viewer {
   readonly id: number;
   readonly socket: WebSocket;
@@ -33,27 +41,36 @@ interface Viewer {
   /** Whether the viewer has the full state and only needs deltas. */
   isCurrent: boolean;
   cursor: number | undefined;
-  /** The apps whose actors the viewer wants, or undefined for all actors. */
+  /** The groups whose actors the viewer wants, or undefined for all actors. */
   only: readonly string[] | undefined;
   watched: string | null;
-  followed: ViewName | null;
-  /** The JSON last sent for the followed view. */
-  lastSent: string | null;
-  takesChanges: boolean;
-  /** The app list that the viewer has, if it accepts diffs. */
-  apps: WorkloadsView | undefined;
+  followed: string | null;
+  encode: ViewEncoder | undefined;
 }
 
 export class Viewers {
   readonly #options: ViewersOptions;
+  readonly #policy: ViewPolicy | undefined;
   readonly #viewers = new Map<number, Viewer>();
   #next = 1;
   #hasViewers = false;
   #head: Head | undefined;
 
-  constructor(options: ViewersOptions) {
+  constructor(options: ViewersOptions, policy?: ViewPolicy) {
     this.#options = options;
+    this.#policy = policy;
   }
+
+  /** Parses a message from a browser. An invalid message is refused and returns undefined. */
+  readonly parse = (socket: WebSocket, data: RawData): ClientMessage | undefined => {
+    // ws delivers a single Buffer by default.
+    const { data: message } = schema.safeParse(jsonIn((data as Buffer).toString('utf8')));
+    const view = message?.type === 'follow' ? message.view : null;
+    if (message && (view === null || this.#policy?.hasView(view))) return message;
+
+    refuseFrame(socket, 'MESH_ERR_INSPECT_MESSAGE', 'The WebSocket message is invalid.');
+    return undefined;
+  };
 
   /** Adds an authenticated browser. */
   join(socket: WebSocket, user: AuthenticatedUser): void {
@@ -66,9 +83,7 @@ export class Viewers {
       only: undefined,
       watched: null,
       followed: null,
-      lastSent: null,
-      takesChanges: false,
-      apps: undefined,
+      encode: undefined,
     };
     this.#viewers.set(viewer.id, viewer);
     socket.on('message', (data) => this.#onMessage(viewer, data));
@@ -84,7 +99,7 @@ export class Viewers {
       else if (isAll || !viewer.isCurrent) this.#catchUp(viewer);
       else if (viewer.only === undefined) write(viewer.socket, text ?? '');
       else {
-        const own = rowsOf(viewer.only, delta);
+        const own = rowsOf(viewer.only, delta, this.#policy);
         if (own.actors.length + own.gone.length + own.log.length > 0)
           write(viewer.socket, JSON.stringify({ type: 'delta', ...own }));
       }
@@ -103,24 +118,11 @@ export class Viewers {
       if (viewer.watched === path) write(viewer.socket, text);
   }
 
-  sendToFollowers(message: Extract<ServerMessage, { type: 'view' }>): void {
-    const { view, body } = message;
+  sendToFollowers(message: ViewMessage): void {
     const text = JSON.stringify(message);
-    for (const viewer of this.#viewers.values()) {
-      if (viewer.followed !== view) continue;
-      const shown = shownTo(viewer.user, view, body);
-      const own = shown === body ? text : JSON.stringify({ ...message, body: shown });
-      // The change may be limited to data that this user cannot see.
-      if (own === viewer.lastSent) continue;
-      viewer.lastSent = own;
-      const before = viewer.apps;
-      if (viewer.takesChanges && view === 'workloads') viewer.apps = shown as WorkloadsView;
-      if (before?.available === true && viewer.apps?.available === true)
-        write(
-          viewer.socket,
-          JSON.stringify({ type: 'apps', changes: changesBetween(before, viewer.apps) }),
-        );
-      else write(viewer.socket, own);
+    for (const { followed, encode, socket } of this.#viewers.values()) {
+      const frame = followed === message.view ? encode?.(message, text) : undefined;
+      if (frame !== undefined) write(socket, frame);
     }
   }
 
@@ -147,8 +149,10 @@ export class Viewers {
 
   #onMessage(viewer: Viewer, data: RawData): void {
     const { socket, user } = viewer;
-    const message = clientMessage(socket, data);
+    const message = this.parse(socket, data);
     if (message === undefined) return;
+
+    const refusal = this.#policy?.refusal(user, message);
     if (message.type === 'resume') {
       viewer.cursor = message.cursor;
       viewer.only = message.only;
@@ -156,21 +160,15 @@ export class Viewers {
       this.#catchUp(viewer);
     } else if (message.type === 'ping') {
       this.#options.notify({ type: 'ping', viewer: viewer.id });
-    } else if (!mayAsk(viewer.user, message)) {
-      refuseFrame(
-        viewer.socket,
-        'MESH_ERR_INSPECT_RIGHTS',
-        'You do not have permission to view this.',
-      );
+    } else if (refusal) {
+      refuseFrame(socket, refusal.code, refusal.message);
     } else if (message.type === 'watch') {
       viewer.watched = message.path;
       this.#reportViewing();
       this.#reportWatched();
     } else if (message.type === 'follow') {
       viewer.followed = message.view;
-      viewer.lastSent = null;
-      viewer.takesChanges = message.takesChanges === true;
-      viewer.apps = undefined;
+      viewer.encode = this.#policy?.createEncoder(user, message.takesChanges === true);
       this.#reportFollowed();
     } else if (message.type === 'at') {
       refuseFrame(socket, 'MESH_ERR_INSPECT_MESSAGE', 'Seeking is only possible in a recording.');
@@ -220,7 +218,7 @@ export class Viewers {
     viewer.isCurrent = true;
     if (missed === undefined) {
       const all = { cursor: rows.cursor, actors: rows.actors(), gone: [], log: rows.log() };
-      const { cursor, actors, log } = viewer.only ? rowsOf(viewer.only, all) : all;
+      const { cursor, actors, log } = viewer.only ? rowsOf(viewer.only, all, this.#policy) : all;
       const ended = viewer.only ? [] : rows.ended;
       write(viewer.socket, JSON.stringify({ ...head, cursor, actors, log, ended }));
     } else
@@ -231,9 +229,13 @@ export class Viewers {
 const wantsRows = ({ user, cursor, only }: Viewer): boolean =>
   user.seesAll && cursor !== undefined && only?.length !== 0;
 
-/** Filters a delta to the slot actors of these apps. */
-function rowsOf(apps: readonly string[], { cursor, actors, gone, log }: Delta): Delta {
-  const isWanted = (path: string): boolean => apps.includes(appOfSlot(path) ?? '');
+/** Filters a delta to the actors of these groups. */
+function rowsOf(
+  groups: readonly string[],
+  { cursor, actors, gone, log }: Delta,
+  policy?: ViewPolicy,
+): Delta {
+  const isWanted = (path: string): boolean => groups.includes(policy?.groupOf(path) ?? '');
   return {
     cursor,
     actors: actors.filter(({ path }) => isWanted(path)),
@@ -242,18 +244,7 @@ function rowsOf(apps: readonly string[], { cursor, actors, gone, log }: Delta): 
   };
 }
 
-/** Only administrators can watch actors. Other users can follow only their own apps. */
-const mayAsk = (user: AuthenticatedUser, message: ClientMessage): boolean =>
-  user.seesAll ||
-  (message.type === 'watch' && message.path === null) ||
-  (message.type === 'follow' && (message.view === null || mayFollow(user, message.view)));
-
 const PATH = z.string().min(1).max(1_024);
-
-const VIEW = z
-  .string()
-  .regex(/^(?:workloads|mesh|messages|app\/[a-z0-9-]{1,63})$/)
-  .pipe(z.custom<ViewName>());
 
 /** XState's built-in events report what happened to an actor, so users must not forge them. */
 const isSendable = (event: Readonly<Record<string, unknown>>): boolean =>
@@ -276,7 +267,7 @@ const schema: z.ZodType<ClientMessage> = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('watch'), path: PATH.nullable() }),
   z.strictObject({
     type: z.literal('follow'),
-    view: VIEW.nullable(),
+    view: PATH.nullable(),
     takesChanges: z.boolean().optional(),
   }),
   z.strictObject({ type: z.literal('at'), seq: z.int().min(0).nullable() }),
@@ -286,61 +277,3 @@ const schema: z.ZodType<ClientMessage> = z.discriminatedUnion('type', [
     event: EVENT,
   }),
 ]);
-
-/** Parses a message from the browser. An invalid message is refused and returns undefined. */
-export function clientMessage(socket: WebSocket, data: RawData): ClientMessage | undefined {
-  // ws delivers a single Buffer by default.
-  const { data: message } = schema.safeParse(jsonIn((data as Buffer).toString('utf8')));
-  if (!message)
-    refuseFrame(socket, 'MESH_ERR_INSPECT_MESSAGE', 'The WebSocket message is invalid.');
-  return message;
-}
-
-const appOf = (view: ViewName): string | undefined => /^app\/(.+)$/.exec(view)?.[1];
-
-/** Returns whether the user may request this view. */
-function mayFollow(user: AuthenticatedUser, view: ViewName): boolean {
-  const app = appOf(view);
-  return user.seesAll || view === 'workloads' || (app !== undefined && user.mayView(app));
-}
-
-/** Removes the data that the user may not see from a view. */
-export function shownTo<Name extends ViewName>(
-  user: AuthenticatedUser,
-  view: Name,
-  body: Views[Name],
-): Views[Name] {
-  if (user.seesAll || !body.available) return body;
-  const shown =
-    view === 'workloads'
-      ? appsOf(user, body as Extract<WorkloadsView, { available: true }>)
-      : appOnly(body as Extract<AppView, { available: true }>);
-  return shown as Views[Name];
-}
-
-/** Keeps only the user's apps and the agents that run them. */
-function appsOf(
-  { mayView }: AuthenticatedUser,
-  { apps, nodes: agents, troubles: problems }: Extract<WorkloadsView, { available: true }>,
-): WorkloadsView {
-  const own = apps.filter(({ app }) => mayView(app)).map(withoutActors);
-  const used = new Set(own.flatMap(({ instances }) => instances.map(({ node: agent }) => agent)));
-  return {
-    available: true,
-    troubles: problems.filter(({ app }) => app !== null && mayView(app)),
-    apps: own,
-    nodes: agents.filter((agent) => used.has(agent)),
-    unreachable: [],
-  };
-}
-
-const appOnly = (view: Extract<AppView, { available: true }>): AppView => ({
-  ...view,
-  app: withoutActors(view.app),
-  environment: null,
-});
-
-const withoutActors = (line: WorkloadLine): WorkloadLine => ({
-  ...line,
-  instances: line.instances.map((one) => ({ ...one, path: '' })),
-});

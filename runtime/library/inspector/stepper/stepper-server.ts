@@ -17,6 +17,7 @@ import { sessionAuth } from '../server/authenticator.ts';
 import { newToken, Sessions } from '../server/sessions.ts';
 import type { MachineFile } from './machine-file.ts';
 import type { MachineInspector } from './stepper.types.ts';
+import { registeredExtension } from '../extension.ts';
 
 const STEPS_MAX = 1_000;
 const BODY_BYTES_MAX = 1024 * 1024;
@@ -49,7 +50,10 @@ export async function serveStepper(
     const message = `The request must contain 1 to ${STEPS_MAX} steps, in at most ${BODY_BYTES_MAX} bytes.`;
     return refuse(context, 'MESH_ERR_INSPECT_REQUEST', message);
   });
-  const { fetch } = withUi(app, await pageDir(), '<meta name="mesh-stepper">');
+
+  const extension = await registeredExtension()?.();
+  const page = await (extension?.pageDir ?? pageDir)();
+  const { fetch } = withUi(app, page, '<meta name="mesh-stepper">');
   const listen = async (port: number, followKey?: string): Promise<Server> => {
     const server = serve({
       fetch,

@@ -1,14 +1,6 @@
 /** The WebSocket stream from the inspector server. It reconnects automatically. */
 import { batch, effect, signal } from '@preact/signals';
-import { withChanges } from '../../../dashboard/ui/app-changes.ts';
-import {
-  loadChart,
-  loadCluster,
-  loadCoverage,
-  loadMachines,
-  loadServers,
-  ofSource,
-} from './api.ts';
+import { loadChart, loadCluster, loadCoverage, loadMachines, ofSource } from './api.ts';
 import {
   canChange,
   frozen,
@@ -23,14 +15,12 @@ import {
   hasMesh,
   lastSeenMs,
   isLive,
-  lastChange,
   liveActors,
   liveDetails,
   savedRows,
   liveEnded,
   liveLog,
   machines,
-  serverList,
   toast,
   now,
   recording,
@@ -39,14 +29,15 @@ import {
   seesAll,
   sendsTo,
   title,
-  views,
   whyAbsent,
+  ui,
+  currentPage,
+  homePage,
+  readRoute,
+  type ToastMessage,
 } from './store.ts';
-import { ACTOR_PAGES, routeOf, type PageName } from './route.ts';
-import { hasLogins } from '../../../dashboard/ui/login/login.ts';
-import { followsRestarts, isAccepted, openSocket, run, session } from './session.ts';
-import type { ViewName } from '../../../dashboard/ui/views.types.ts';
-import type { ClientMessage, Json, ServerMessage } from './wire.types.ts';
+import { followsRestarts, isAccepted, openSocket, run, session, login } from './session.ts';
+import type { ClientMessage, Json, ServerMessage, ViewMessage } from './wire.types.ts';
 
 /** The most log rows kept in the browser. The server has the same limit. */
 const LOG_ROWS_MAX = 20_000;
@@ -66,31 +57,25 @@ const ASK_PERIOD_MS = 2_000;
  * lost after this many unanswered pings.
  */
 const PINGS_MAX = 5;
-const RESTARTED =
-  'The inspector was restarted. Open the new link that your script or `mesh inspect` prints.';
-const VIEWS: Readonly<Partial<Record<PageName, ViewName>>> = {
-  apps: 'workloads',
-  nodes: 'mesh',
-  messages: 'messages',
-};
 
 let socket: WebSocket | undefined;
+let restartToast: ToastMessage | null = null;
 let pings = 0;
 let cursor = 0;
 /** Whether `cursor` belongs to a stream of all actors rather than a subset. */
 let hasAllActors = false;
 const isGreeted = signal(false);
-let followed: ViewName | null = null;
+let followed: string | null = null;
 /**
- * The comma-separated apps whose actors are subscribed to. Undefined means all actors, and null
+ * The comma-separated groups whose actors are subscribed to. Undefined means all actors, and null
  * means no subscription yet.
  */
 let resumed: string | null | undefined = null;
 
 /** Opens the stream and starts all subscriptions and polling. */
 export function connect(): void {
-  addEventListener('hashchange', () => (route.value = routeOf(location.hash)));
-  addEventListener('popstate', () => (route.value = routeOf(location.hash)));
+  addEventListener('hashchange', readRoute);
+  addEventListener('popstate', readRoute);
   setInterval(() => (now.value = Date.now()), 1_000);
   setInterval(pollAndPing, ASK_PERIOD_MS);
   let known: string | undefined;
@@ -121,15 +106,12 @@ export function connect(): void {
   effect(() => {
     if (route.value.page === 'machines' && isLive.value) void loadMachines();
   });
-  effect(() => {
-    if (isLive.value && hasMesh.value && seesAll.value) void loadServers();
-  });
 }
 
 function pollAndPing(): void {
   if (pings++ >= PINGS_MAX) isLive.value = false;
   notify({ type: 'ping' });
-  if (serverList.value && session.value !== null) void loadServers();
+  ui.value.onPoll?.();
   if (!isLive.value) return;
   const { page } = route.value;
   if (page === 'machines') void loadMachines();
@@ -155,7 +137,7 @@ function open(): void {
     pings = 0;
     // Another server only counts as connected after its first message.
     isLive.value = route.peek().server === undefined;
-    if (toast.value?.text === RESTARTED) toast.value = null;
+    if (toast.value === restartToast) toast.value = null;
     resumed = null;
     sendResume();
     sendWatch();
@@ -171,17 +153,26 @@ function open(): void {
     isLive.value = false;
     if (followsRestarts() && isOpened && code !== REPLACED) return void awaitServer();
     if (!isOpened) void explainRefusal(id !== null);
-    else if (hasLogins) void isAccepted();
+    else if (login.peek()) void isAccepted();
     if (code === PERMISSIONS_CHANGED) forget();
     setTimeout(open, code === REPLACED || code === PERMISSIONS_CHANGED ? 0 : RECONNECT_MS);
   });
+}
+
+function reportRestart(): void {
+  const { linkCommand } = ui.peek();
+  showToast(
+    `The inspector was restarted. Open the new link that your script or \`${linkCommand}\` prints.`,
+    true,
+  );
+  restartToast = toast.peek();
 }
 
 /** Polls over HTTP, because browsers delay a WebSocket by seconds after a few have failed. */
 async function awaitServer(): Promise<void> {
   const accepted = await isAccepted();
   if (accepted === true) return open();
-  if (accepted === false) showToast(RESTARTED, true);
+  if (accepted === false) reportRestart();
   setTimeout(() => void awaitServer(), accepted === false ? RECONNECT_MS : FOLLOW_MS);
 }
 
@@ -202,9 +193,7 @@ function startOver(): void {
 function forget(): void {
   batch(() => {
     forgetActors();
-    views.value = {};
-    serverList.value = undefined;
-    lastChange.value = null;
+    ui.peek().onForget?.();
   });
 }
 
@@ -224,8 +213,8 @@ function forgetActors(): void {
 /** Browsers do not expose why a WebSocket handshake was refused, so this asks over HTTP. */
 async function explainRefusal(isRecording: boolean): Promise<void> {
   const accepted = await isAccepted();
-  if (accepted === false && hasLogins) return;
-  if (accepted === false) showToast(RESTARTED, true);
+  if (accepted === false && login.peek()) return;
+  if (accepted === false) reportRestart();
   else if (accepted === true && isRecording) {
     showToast('The server no longer has that recording. Open the file again.', true);
     go({ recording: null, at: null });
@@ -241,11 +230,10 @@ function notify(message: ClientMessage): void {
  * changing actors.
  */
 function sendResume(): void {
-  const { page, subject } = route.value;
+  const { subject } = route.value;
   // If the URL has no route, the server's first message determines the page.
   const isUndecided = !isGreeted.value && location.hash === '';
-  const isOfActors = (ACTOR_PAGES.includes(page) || page === 'cluster') && !isUndecided;
-  const only = isOfActors ? undefined : page === 'apps' && subject !== null ? [subject] : [];
+  const only = isUndecided ? [] : currentPage.value?.actorGroups?.(subject);
   if (socket?.readyState !== WebSocket.OPEN || resumed === only?.join()) return;
   notify({ type: 'resume', cursor: resumed === null && hasAllActors ? cursor : 0, only });
   resumed = only?.join();
@@ -258,9 +246,7 @@ function sendWatch(): void {
 }
 
 function sendFollow(): void {
-  const { page, subject } = route.value;
-  const ofApp = page === 'apps' && subject !== null;
-  const view = ofApp ? (`app/${subject}` as const) : (VIEWS[page] ?? null);
+  const view = currentPage.value?.view?.(route.value.subject) ?? null;
   if (view !== null || followed !== null) notify({ type: 'follow', view, takesChanges: true });
   followed = view;
 }
@@ -297,15 +283,6 @@ function onMessage(message: ServerMessage): void {
       savedRows.value = undefined;
       whyAbsent.value = message.why;
       return;
-    case 'view':
-      views.value = { ...views.value, [message.view]: message.body };
-      return;
-    case 'apps': {
-      const { workloads } = views.value;
-      if (workloads?.available === true)
-        views.value = { ...views.value, workloads: withChanges(workloads, message.changes) };
-      return;
-    }
     case 'pong':
       return;
     case 'sent':
@@ -314,6 +291,9 @@ function onMessage(message: ServerMessage): void {
       return;
     case 'refused':
       showToast(`${message.message} (${message.code})`, true);
+      return;
+    default:
+      ui.peek().onMessage?.(message satisfies ViewMessage);
   }
 }
 
@@ -328,20 +308,17 @@ function applyAll(message: Extract<ServerMessage, { type: 'all' }>): void {
     recording.value = message.recording ?? null;
     hasMesh.value = message.hasMesh === true;
     hasCluster.value = message.hasCluster === true;
-    const isForbiddenPage = !seesAll.value && route.value.page !== 'apps';
-    if ((hasMesh.value && location.hash === '') || isForbiddenPage) openApps();
+    const isForbiddenPage = !seesAll.value && route.value.page !== homePage.value;
+    if ((hasMesh.value && location.hash === '') || isForbiddenPage) {
+      history.replaceState(null, '', `#/${homePage.value}`);
+      readRoute();
+    }
     liveActors.value = new Map(message.actors.map((row) => [row.path, row]));
     liveEnded.value = message.ended ?? [];
     liveLog.value = [...earlierLog.value, ...message.log];
     cursor = message.cursor;
     isGreeted.value = true;
   });
-}
-
-/** A mesh opens on the Apps page. Any other tree opens on its actors. */
-function openApps(): void {
-  history.replaceState(null, '', '#/apps');
-  route.value = routeOf(location.hash);
 }
 
 function applyDelta(delta: Extract<ServerMessage, { type: 'delta' }>): void {

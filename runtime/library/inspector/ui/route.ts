@@ -1,14 +1,12 @@
 /** Stores the view in the URL, so that a shared link opens the same view. */
 
-export type PageName =
-  | 'apps'
-  | 'nodes'
-  | 'messages'
-  | 'actors'
-  | 'machines'
-  | 'events'
-  | 'cluster'
-  | 'flows';
+export type PageName = string;
+
+export interface PageAddress {
+  readonly name: PageName;
+  /** Other names that open the page. */
+  readonly aliases?: readonly string[];
+}
 
 export interface Route {
   readonly page: PageName;
@@ -32,14 +30,7 @@ export const PINS_MAX = 3;
 
 /** The inspector's pages, which show the same actors in different ways. */
 export const ACTOR_PAGES: readonly PageName[] = ['actors', 'machines', 'events'];
-export const PAGES: readonly PageName[] = [
-  'apps',
-  'nodes',
-  'messages',
-  ...ACTOR_PAGES,
-  'cluster',
-  'flows',
-];
+export const PAGES: readonly PageName[] = [...ACTOR_PAGES, 'cluster', 'flows'];
 /** Pages that show one server at a time. */
 export const SERVER_PAGES: readonly PageName[] = [...ACTOR_PAGES, 'flows'];
 
@@ -47,12 +38,15 @@ export const SERVER_PAGES: readonly PageName[] = [...ACTOR_PAGES, 'flows'];
  * Parses a hash such as `#/actors/mesh/agents/node-1/hello?at=812&filter=restarts%3E0`. An unknown
  * page falls back to Actors.
  */
-export function routeOf(hash: string): Route {
+export function routeOf(
+  hash: string,
+  pages: readonly PageAddress[] = PAGES.map((name) => ({ name })),
+): Route {
   const [path = '', query = ''] = hash.replace(/^#\/?/, '').split('?');
   const [name = '', ...rest] = path.split('/').map(decoded);
   const page =
-    PAGES.find((one) => one === name) ??
-    (name === 'mesh' || name === 'servers' ? 'nodes' : 'actors');
+    pages.find((address) => address.name === name || address.aliases?.includes(name))?.name ??
+    'actors';
   const parameters = new URLSearchParams(query);
   const at = Number(parameters.get('at') ?? Number.NaN);
   const server = SERVER_PAGES.includes(page) ? parameters.get('machine') : null;

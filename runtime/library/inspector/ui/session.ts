@@ -3,13 +3,8 @@
  * every port on this host. Tabs with the same origin share it over a BroadcastChannel, so that
  * links can open in a new tab.
  */
-import { effect, signal } from '@preact/signals';
-import {
-  account,
-  findAccount,
-  hasLogins,
-  refreshAccount,
-} from '../../../dashboard/ui/login/login.ts';
+import { signal } from '@preact/signals';
+import type { ComponentChild } from 'preact';
 import { FOLLOW_KEY_HEADER, LIVE_PROTOCOL, RUN_HEADER, protocolsOf } from './session-protocols.ts';
 
 const KEY = 'mesh-session';
@@ -21,8 +16,17 @@ const TOKEN_KEY = 'mesh-token';
  */
 const OTHER_TABS_MS = 500;
 
-/** The placeholder value when the session is a cookie. */
-const COOKIE = 'cookie';
+/** A way to log in that replaces the one-time token. The browser sends its session as a cookie. */
+export interface Login {
+  /** Keeps `session` up to date, and resolves once there is one. */
+  readonly enter: () => Promise<void>;
+  /** Returns whether the user is still logged in, or undefined if the server does not respond. */
+  readonly refresh: () => Promise<boolean | undefined>;
+  /** Shown while there is no session. */
+  readonly page: () => ComponentChild;
+}
+
+export const login = signal<Login | undefined>(undefined);
 
 /** Undefined while the session is being looked up, and null if there is none. */
 export const session = signal<string | null | undefined>(undefined);
@@ -40,14 +44,7 @@ const entered = Promise.withResolvers<void>();
  * one.
  */
 export function enter(): Promise<void> {
-  if (hasLogins) {
-    effect(() => {
-      session.value = account.value ? COOKIE : account.value;
-      if (account.value) entered.resolve();
-    });
-    void findAccount();
-    return entered.promise;
-  }
+  if (login.value) return login.value.enter();
   tabs.addEventListener('message', ({ data }) => {
     const given = data as string | null;
     if (given !== null) void adopt(given);
@@ -136,7 +133,8 @@ async function followRestart(): Promise<boolean> {
 
 /** Returns whether the current session is valid, or undefined if the server does not respond. */
 export async function isAccepted(): Promise<boolean | undefined> {
-  if (hasLogins) return refreshAccount();
+  const method = login.peek();
+  if (method) return method.refresh();
   try {
     return (await isValid(session.value ?? '')) || (followsRestarts() && (await followRestart()));
   } catch {
@@ -147,9 +145,10 @@ export async function isAccepted(): Promise<boolean | undefined> {
 
 /** Calls `fetch` with the session's credentials. */
 export async function request(path: string, init: RequestInit = {}): Promise<Response> {
-  if (hasLogins) {
+  const method = login.peek();
+  if (method) {
     const response = await fetch(path, init);
-    if (response.status === 401) await refreshAccount();
+    if (response.status === 401) await method.refresh();
     return response;
   }
   const headers = new Headers(init.headers);
@@ -161,5 +160,5 @@ export async function request(path: string, init: RequestInit = {}): Promise<Res
 export const openSocket = (path: string): WebSocket =>
   new WebSocket(
     `${location.protocol === 'https:' ? 'wss' : 'ws'}://${location.host}${path}`,
-    hasLogins ? [LIVE_PROTOCOL] : protocolsOf(session.value ?? ''),
+    login.peek() ? [LIVE_PROTOCOL] : protocolsOf(session.value ?? ''),
   );

@@ -11,24 +11,10 @@ import {
   isEndedGroup,
   nearestAbove,
 } from './tree-rows.ts';
-import {
-  ACTOR_PAGES,
-  PAGES,
-  PINS_MAX,
-  SERVER_PAGES,
-  hashOf,
-  routeOf,
-  type Route,
-} from './route.ts';
-import type {
-  ClusterPage,
-  ClusterView,
-  CoverageView,
-  ServerList,
-  RecordingInfo,
-  Views,
-} from '../../../dashboard/ui/views.types.ts';
+import { SERVER_PAGES, hashOf, routeOf, type Route, PINS_MAX } from './route.ts';
+import type { ClusterView, CoverageView, RecordingInfo, ClusterPage } from './views.types.ts';
 import type { ActorDetails, ActorRow, LogRow, MachineRow } from './wire.types.ts';
+import type { UiDefinition } from './ui.types.ts';
 
 export interface DrawnChart {
   readonly chart: Chart;
@@ -85,9 +71,6 @@ export const frozen = signal<Scene | null>(null);
 export const charts = signal<ReadonlyMap<string, DrawnChart>>(new Map());
 export const machines = signal<readonly MachineRow[] | null>(null);
 export const coverages = signal<ReadonlyMap<string, CoverageView>>(new Map());
-/** Null for a single-server mesh, and undefined until loaded. */
-export const serverList = signal<ServerList | null | undefined>(undefined);
-export const views = signal<Partial<Views>>({});
 /** Whether the mesh's internal actors are shown. */
 export const hasInternals = signal(false);
 /** Whether the log shows successful health checks. */
@@ -104,27 +87,24 @@ export const route = signal<Route>(routeOf(location.hash));
 /** The current time, updated every second. */
 export const now = signal(Date.now());
 
-/** The last action that this tab requested for an app. */
-export interface LastChange {
-  readonly app: string;
-  readonly what: 'restart' | 'rollback' | 'scale' | 'stop';
-  /** The resulting deployment's generation, or null until the mesh responds. */
-  readonly generation: number | null;
-  /** The error message, if the action was refused. */
-  readonly fault: string | null;
-}
-export const lastChange = signal<LastChange | null>(null);
 /** Whether to show action buttons rather than the equivalent commands. */
 export const mayChangeApps = computed(() => canChange.value && recording.value === null);
 
+/** Set once by `startUi`. */
+export const ui = signal<UiDefinition>({ pages: [], linkCommand: '' });
 /** The pages available to this user. */
 export const pages = computed(() =>
-  PAGES.filter((page) => {
-    if (!seesAll.value) return page === 'apps';
-    if (page === 'flows') return recording.value === null && (hasMesh.value || hasFlows.value);
-    return page === 'cluster' ? hasCluster.value : hasMesh.value || ACTOR_PAGES.includes(page);
-  }),
+  ui.value.pages.filter(({ isListed }, index) => (seesAll.value ? isListed() : index === 0)),
 );
+export const currentPage = computed(() =>
+  ui.value.pages.find(({ name }) => name === route.value.page),
+);
+export const homePage = computed(() => (hasMesh.value && ui.value.pages[0]?.name) || 'actors');
+
+/** Takes the route from the URL. */
+export function readRoute(): void {
+  route.value = routeOf(location.hash, ui.peek().pages);
+}
 
 export const isPaused = computed(() => frozen.value !== null);
 export const actors = computed(() => (frozen.value ?? { actors: liveActors.value }).actors);
@@ -236,15 +216,6 @@ export function go(change: Partial<Route>): void {
 /** Returns a link to a page, keeping the parts of the current route that apply there. */
 export const linkTo = (page: Route['page'], subject: string | null = null): string =>
   hashOf({ ...route.value, page, subject, at: momentOnOtherPages(), filter: '' });
-
-/** Returns a link to an actor on the server that runs `agent`. */
-export function linkToActor(path: string, agent: string): string {
-  const { here, machines: all = [] } = serverList.value ?? {};
-  const server = all.find(
-    ({ name, nodes: agents }) => name !== here && agents.includes(agent),
-  )?.name;
-  return hashOf({ ...route.value, page: 'actors', subject: path, at: null, filter: '', server });
-}
 
 export function select(path: string): void {
   if (route.value.subject === path && route.value.page === 'actors') return;

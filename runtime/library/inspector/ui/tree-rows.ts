@@ -164,7 +164,3 @@ function insertRanked(list: ActorRow[], row: ActorRow, of: (row: ActorRow) => nu
   list.splice(position, 0, row);
   list.length = Math.min(list.length, LISTED_MAX);
 }
-
-/** Returns the app name if the path is an app's slot actor, such as `mesh/agents/node-1/shop.2`. */
-export const appOfSlot = (path: string): string | undefined =>
-  /^[^/]+\/agents\/[^/]+\/([^/.]+)(?:\.\d+)?$/.exec(path)?.[1];

@@ -1,7 +1,6 @@
 /** The JSON types exchanged between the inspector's UI and its server. */
-import type { AppChanges } from '../../../dashboard/ui/app-changes.ts';
 import type { KeyedActorView } from '../../../../supervisor/keyed/keyed.types.ts';
-import type { RecordingInfo, ViewName, Views } from '../../../dashboard/ui/views.types.ts';
+import type { RecordingInfo } from './views.types.ts';
 
 export type Json =
   | null
@@ -188,16 +187,6 @@ export interface MachineRow {
   readonly standing: Readonly<Record<string, number>>;
 }
 
-/** The logged-in user of a dashboard on its own hostname. */
-export interface LoggedIn {
-  readonly name: string;
-  /** The apps that the user may view, or null for all. */
-  readonly apps: readonly string[] | null;
-  /** Whether the user is an administrator, who also sees servers and actors. */
-  readonly seesAll: boolean;
-  readonly passkeys: readonly { readonly id: string; readonly createdAtMs: number }[];
-}
-
 export type ServerMessage =
   /** The full state. It is sent first, and after a resume whose cursor is too old. */
   | {
@@ -246,21 +235,19 @@ export type ServerMessage =
   | { readonly type: 'sent'; readonly path: string; readonly event: string; readonly ok: boolean }
   | { readonly type: 'pong' }
   | { readonly type: 'refused'; readonly code: string; readonly message: string }
-  /** The changes to the app list since it was last sent. */
-  | { readonly type: 'apps'; readonly changes: AppChanges }
-  /** A followed view, sent immediately and after each change. */
-  | {
-      readonly [Name in ViewName]: {
-        readonly type: 'view';
-        readonly view: Name;
-        readonly body: Views[Name];
-      };
-    }[ViewName];
+  | ViewMessage;
+
+/** A view that an extension provides. Its followers get it immediately and after each change. */
+export interface ViewMessage {
+  readonly type: 'view';
+  readonly view: string;
+  readonly body: unknown;
+}
 
 export type ClientMessage =
   /**
    * The first message. It resumes after `cursor`, or requests everything with 0. `only` limits the
-   * rows to the actors of these apps.
+   * rows to the actors of these groups, which an extension defines.
    */
   | {
       readonly type: 'resume';
@@ -271,12 +258,12 @@ export type ClientMessage =
   | { readonly type: 'ping' }
   | { readonly type: 'watch'; readonly path: string | null }
   /**
-   * Subscribes to a view, replacing the previous subscription. With `takesChanges`, the app list
+   * Subscribes to a view, replacing the previous subscription. With `takesChanges`, the view
    * may be sent as diffs.
    */
   | {
       readonly type: 'follow';
-      readonly view: ViewName | null;
+      readonly view: string | null;
       readonly takesChanges?: boolean | undefined;
     }
   /** Seeks to just after this log row in a recording, or to the end with null. */

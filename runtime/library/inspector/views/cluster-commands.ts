@@ -5,15 +5,9 @@ import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { chartOf } from '../../charts/chart.ts';
 import { inspectError } from '../errors.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
-import type { InspectorRequest } from '../server/link.types.ts';
-import type {
-  CommandPreview,
-  KeyedCommand,
-  StoredActorView,
-} from '../../../dashboard/ui/views.types.ts';
+import type { CommandPreview, KeyedCommand, StoredActorView } from '../ui/views.types.ts';
 import { activeIn, lineOf, redacted } from './cluster-view.ts';
 import { masked, unmasked } from './masked-snapshot.ts';
-import type { MeshSource } from '../../../dashboard/views/mesh-source.types.ts';
 
 const DEAD_LETTERS_SHOWN = 20;
 const LOG_PAGE = 200;
@@ -105,23 +99,6 @@ export async function runCommand(
   } finally {
     forgetCounts(cluster);
   }
-}
-
-/** Passes a request of an app's Actors tab to the mesh, and the outcome of a command to `audit`. */
-export async function askAppActors(
-  mesh: MeshSource | undefined,
-  { app, question: request, by }: Extract<InspectorRequest, { what: 'appActors' }>,
-  audit: (path: string, text: string) => void,
-): Promise<unknown> {
-  const reply = mesh?.actors?.(app, request);
-  if (request.what !== 'command') return reply;
-  const { command, target } = request.order;
-  const what = `${command} ${JSON.stringify(target)} from the dashboard${by ? ` by ${by}` : ''}`;
-  void reply?.then(
-    (report) => audit(app, `${what}: ${shown(JSON.stringify(report)) as string}`),
-    (error: unknown) => audit(app, `${what} failed: ${shown(error) as string}`),
-  );
-  return reply;
 }
 
 async function apply(cluster: Cluster, order: KeyedCommand): Promise<CommandReport> {

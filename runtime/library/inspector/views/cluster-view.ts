@@ -11,7 +11,7 @@ import { callLines } from '../recorder/call-lines.ts';
 import { machineOfSnapshot } from '../recorder/chart-registry.ts';
 import { factsOf, type Recorder } from '../recorder/recorder.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
-import type { ClusterPage, ClusterView, MessageLine } from '../../../dashboard/ui/views.types.ts';
+import type { ClusterView, MessageLine, ClusterPage } from '../ui/views.types.ts';
 import type { ActorDetails, ActorRow, MachineRow } from '../ui/wire.types.ts';
 
 /** The most actors per response. A longer search prefix finds the rest. */

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { inspectorWorld, is, viewer } from '../../../support/inspector/inspector-world.ts';
 import { sampleMesh } from '../../../support/inspector/sample-mesh.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
+import '../../../../runtime/dashboard/register.ts';
 
 describe("another server's inspector", { tags: ['slow'] }, () => {
   it("is available read-only through this server's inspector", async () => {

@@ -1,6 +1,6 @@
 /** The way in to the page at a host of its own, as a browser goes it. Passkeys are proved in a browser. */
 import { describe, expect, it, beforeEach } from 'vitest';
-import { createApp } from '../../../../runtime/library/inspector/server/app.ts';
+import { createDashboardApp as createApp } from '../../../../runtime/dashboard/server/app.ts';
 import { Recordings } from '../../../../runtime/library/inspector/server/recordings.ts';
 import { Rows } from '../../../../runtime/library/inspector/server/rows.ts';
 import { Logins } from '../../../../runtime/mesh/login/logins.ts';

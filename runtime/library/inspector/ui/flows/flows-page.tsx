@@ -13,7 +13,7 @@ import { ChartFrame } from '../parts/chart/chart-frame.tsx';
 import { save } from '../parts/chart/exports.tsx';
 import { Icon, IconButton } from '../parts/icon.tsx';
 import { Empty } from '../parts/panel.tsx';
-import type { Severity } from '../../../../dashboard/ui/severity.ts';
+import type { Severity } from '../parts/severity.ts';
 import { Badge } from '../parts/status.tsx';
 import { hashOf } from '../route.ts';
 import { go, hasMesh, isLive, route, zoom } from '../store.ts';

@@ -14,6 +14,7 @@ import {
   shownAtMs,
   shownStep,
   step,
+  ui,
 } from '../store.ts';
 import {
   ago,
@@ -258,7 +259,7 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
               <p class="fine">
                 The inspector is read-only. Use{' '}
                 <code>
-                  {hasMesh.value ? 'mesh inspect --allow-send' : 'inspect: { allowSend: true }'}
+                  {hasMesh.value ? ui.value.allowSendCommand : 'inspect: { allowSend: true }'}
                 </code>{' '}
                 to send events.
               </p>

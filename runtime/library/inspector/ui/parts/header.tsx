@@ -1,6 +1,5 @@
 import {
   canSend,
-  canChange,
   frozen,
   go,
   hasMesh,
@@ -10,28 +9,16 @@ import {
   isLive,
   linkTo,
   liveLog,
-  serverList,
   recording,
   route,
   pages,
   title,
+  ui,
+  homePage,
 } from '../store.ts';
-import { ACTOR_PAGES, SERVER_PAGES, type PageName } from '../route.ts';
-import { hasLogins } from '../../../../dashboard/ui/login/login.ts';
-import { Account } from '../../../../dashboard/ui/login/account.tsx';
+import { ACTOR_PAGES, type PageName } from '../route.ts';
 import { Icon, IconButton, Mark } from './icon.tsx';
 import { switchTheme } from './theme.ts';
-
-const NAMES: Readonly<Record<PageName, string>> = {
-  apps: 'Apps',
-  nodes: 'Servers',
-  messages: 'Messages',
-  actors: 'Actors',
-  machines: 'Machines',
-  events: 'Events',
-  cluster: 'Cluster',
-  flows: 'Flows',
-};
 
 /** The connection indicator: live, paused, recording or connecting. */
 function Pulse() {
@@ -69,77 +56,55 @@ function PauseButton() {
   );
 }
 
-/**
- * Selects the server to inspect. Apps and servers are mesh-wide, but actors are shown per server.
- */
-function ServerSelect() {
-  const { here, machines: servers = [] } = serverList.value ?? {};
-  if (servers.length < 2) return null;
+function Navigation() {
+  const { page: present } = route.value;
+  // A mesh has many pages, so the inspector's pages get their own submenu.
+  const submenu = pages.value.filter(({ name }) => hasMesh.value && ACTOR_PAGES.includes(name));
+  const menu = pages.value.filter((page) => page.name === 'actors' || !submenu.includes(page));
+  const isInSubmenu = submenu.some(({ name }) => name === present);
+  const markOf = (name: PageName) => (name === present ? 'page' : undefined);
+
   return (
-    <select
-      aria-label="Server to inspect"
-      value={route.value.server ?? here}
-      onChange={({ currentTarget: { value } }) =>
-        go({ server: value === here ? undefined : value, subject: null, pins: [] })
-      }
-    >
-      {servers.map(({ name }) => (
-        <option key={name} value={name}>
-          {name}
-        </option>
-      ))}
-    </select>
+    <>
+      <nav aria-label="Pages">
+        {menu.map(({ name, title: text }) => (
+          <a
+            key={name}
+            href={linkTo(name)}
+            aria-current={markOf(name) ?? (name === 'actors' && isInSubmenu ? 'true' : undefined)}
+          >
+            {text}
+          </a>
+        ))}
+      </nav>
+      {isInSubmenu && (
+        <nav class="views" aria-label="Inspector views">
+          {submenu.map(({ name, title: text }) => (
+            <a key={name} href={linkTo(name)} aria-current={markOf(name)}>
+              {name === 'actors' ? 'Tree' : text}
+            </a>
+          ))}
+        </nav>
+      )}
+    </>
   );
 }
 
 /** The title, connection indicator, navigation and tools. */
 export function Header() {
-  const { page: present } = route.value;
-  const isOfActors = ACTOR_PAGES.includes(present);
-  // A mesh has many pages, so the inspector's pages get their own submenu.
-  const inner = hasMesh.value ? pages.value.filter((page) => ACTOR_PAGES.includes(page)) : [];
+  const isOfActors = ACTOR_PAGES.includes(route.value.page);
+
   return (
     <header>
-      <a class="brand" href={linkTo(hasMesh.value ? 'apps' : 'actors')}>
+      <a class="brand" href={linkTo(homePage.value)}>
         <Mark />
         <h1>{title.value}</h1>
       </a>
       <Pulse />
-      <nav aria-label="Pages">
-        {pages.value
-          .filter((page) => page === 'actors' || !inner.includes(page))
-          .map((page) => (
-            <a
-              key={page}
-              href={linkTo(page)}
-              aria-current={
-                present === page
-                  ? 'page'
-                  : page === 'actors' && inner.includes(present)
-                    ? 'true'
-                    : undefined
-              }
-            >
-              {NAMES[page]}
-            </a>
-          ))}
-      </nav>
-      {inner.includes(present) && (
-        <nav class="views" aria-label="Inspector views">
-          {inner.map((page) => (
-            <a key={page} href={linkTo(page)} aria-current={present === page ? 'page' : undefined}>
-              {page === 'actors' ? 'Tree' : NAMES[page]}
-            </a>
-          ))}
-        </nav>
-      )}
+      <Navigation />
+
       <div class="tools">
-        {hasLogins ? (
-          <>
-            {!canChange.value && <span class="mode">read-only</span>}
-            <Account />
-          </>
-        ) : (
+        {ui.value.account?.() ?? (
           <span
             class="mode"
             title={
@@ -155,7 +120,7 @@ export function Header() {
             Close recording
           </button>
         )}
-        {!recording.value && SERVER_PAGES.includes(present) && <ServerSelect />}
+        {ui.value.tools?.()}
         {!recording.value && isOfActors && <PauseButton />}
         <IconButton
           icon="keys"
@@ -164,13 +129,7 @@ export function Header() {
           title="Keyboard shortcuts (?)"
           onClick={() => (isHelpOpen.value = true)}
         />
-        <IconButton
-          icon="theme"
-
-          name="Toggle theme"
-
-          onClick={switchTheme}
-        />
+        <IconButton icon="theme" name="Toggle theme" onClick={switchTheme} />
       </div>
     </header>
   );

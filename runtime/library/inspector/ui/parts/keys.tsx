@@ -17,7 +17,7 @@ import {
   toggle,
   zoom,
 } from '../store.ts';
-import { PAGES, type PageName } from '../route.ts';
+import type { PageName } from '../route.ts';
 import { Dialog } from './panel.tsx';
 import { isMaximised } from './panes.tsx';
 
@@ -54,8 +54,8 @@ export function useKeys(): void {
 
 /** Handles the shortcuts that work on every page. */
 function press(key: string): boolean {
-  const page = PAGES[Number(key) - 1];
-  if (page !== undefined && pages.value.includes(page)) go({ page, subject: null, filter: '' });
+  const page = pages.value.find(({ shortcut }) => shortcut === key)?.name;
+  if (page !== undefined) go({ page, subject: null, filter: '' });
   else if (key === '/') document.querySelector<HTMLElement>('input[type=search]')?.focus();
   else if (key === ' ') togglePause();
   else if (key === '?') isHelpOpen.value = true;
@@ -190,7 +190,7 @@ const WORDS: readonly (readonly [string, string])[] = [
 export const KeyHelp = () => (
   <Dialog name="Keyboard shortcuts" onClose={() => (isHelpOpen.value = false)}>
     <dl class="keys">
-      {[...KEYS, ...pages.value.map((page) => [[`${PAGES.indexOf(page) + 1}`], page] as const)].map(
+      {[...KEYS, ...pages.value.map(({ shortcut, name }) => [[shortcut], name] as const)].map(
         ([keys, what]) => (
           <div key={what}>
             <dt>

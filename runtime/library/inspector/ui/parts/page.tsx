@@ -1,23 +1,9 @@
-import type { ComponentChild } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { FlowsPage } from '../flows/flows-page.tsx';
-import { hasLogins } from '../../../../dashboard/ui/login/login.ts';
-import { lastSeenMs, isHelpOpen, isLive, serverList, toast, route, title } from '../store.ts';
+import { lastSeenMs, isHelpOpen, isLive, toast, route, title, ui, currentPage } from '../store.ts';
 import { timeOfDay } from '../names.ts';
-import type { PageName } from '../route.ts';
-import { PasskeyOffer } from '../../../../dashboard/ui/login/account.tsx';
-import { ActorView } from './actor-view.tsx';
-import { EventLog } from './event-log.tsx';
 import { Header } from './header.tsx';
-import { AppsPage } from '../../../../dashboard/ui/apps/apps-page.tsx';
 import { Icon, IconButton } from './icon.tsx';
 import { KeyHelp, useKeys } from './keys.tsx';
-import { ClusterPage } from './pages/cluster-page.tsx';
-import { MachineList } from './pages/machine-list.tsx';
-import { MessagesPage } from '../../../../dashboard/ui/messages/messages-page.tsx';
-import { ServersPage } from '../../../../dashboard/ui/servers/servers-page.tsx';
-import { Divider } from './panes.tsx';
-import { Tree } from './tree.tsx';
 
 function Toast() {
   const current = toast.value;
@@ -38,26 +24,6 @@ function Toast() {
     </output>
   );
 }
-
-const CONTENTS: Readonly<Record<PageName, () => ComponentChild>> = {
-  apps: () => <AppsPage />,
-  nodes: () => <ServersPage />,
-  actors: () => (
-    <>
-      <Tree />
-      <ActorView />
-      <EventLog isWhole={false} />
-      <Divider pane="side" />
-      <Divider pane="tree" />
-      <Divider pane="log" />
-    </>
-  ),
-  machines: () => <MachineList />,
-  cluster: () => <ClusterPage />,
-  flows: () => <FlowsPage />,
-  messages: () => <MessagesPage />,
-  events: () => <EventLog isWhole={true} />,
-};
 
 /** The warning is delayed because most dropped connections recover quickly. */
 const WARNING_DELAY_MS = 2_500;
@@ -84,20 +50,14 @@ function ConnectionLost() {
 export function Page() {
   useKeys();
   const { page, subject } = route.value;
+  const className = currentPage.value?.className?.(subject) ?? page;
   return (
     <>
       <Header />
-      {isLive.value ? hasLogins && <PasskeyOffer /> : <ConnectionLost />}
-      {serverList.value?.notes.map((text) => (
-        <p key={text} class="offer bad" role="status">
-          <Icon name="warning" />
-          <span>{text}</span>
-        </p>
-      ))}
-      <main
-        class={`${page === 'apps' && subject !== null ? 'app' : page} ${isLive.value ? '' : 'stale'}`}
-      >
-        {CONTENTS[page]()}
+      {!isLive.value && <ConnectionLost />}
+      {ui.value.banners?.()}
+      <main class={`${className} ${isLive.value ? '' : 'stale'}`}>
+        {currentPage.value?.content()}
       </main>
       <Toast />
       {isHelpOpen.value && <KeyHelp />}

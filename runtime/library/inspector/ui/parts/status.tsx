@@ -1,5 +1,5 @@
 import { Icon, type IconName } from './icon.tsx';
-import type { Severity } from '../../../../dashboard/ui/severity.ts';
+import type { Severity } from './severity.ts';
 import type { ActorRow } from '../wire.types.ts';
 
 interface StatusStyle {

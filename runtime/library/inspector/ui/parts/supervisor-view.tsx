@@ -5,7 +5,7 @@ import { actors, linkTo, recording, shownAtMs } from '../store.ts';
 import { childrenOf } from '../tree-rows.ts';
 import type { ActorDetails, ActorRow, ChildExit, SupervisorDetails } from '../wire.types.ts';
 import { Table } from './panel.tsx';
-import type { Severity } from '../../../../dashboard/ui/severity.ts';
+import type { Severity } from './severity.ts';
 import { Sign, Badge, shownStatus } from './status.tsx';
 
 const STRATEGIES: Readonly<Record<SupervisorDetails['strategy'], string>> = {

@@ -7,11 +7,7 @@ import { requestCluster, loadCluster } from '../../api.ts';
 import { clusterApp, mayCommand, subjectOf } from '../../cluster-scope.ts';
 import { ago, counted, duration } from '../../names.ts';
 import { cluster, go, linkTo, now } from '../../store.ts';
-import type {
-  CommandPreview,
-  KeyedCommand,
-  StoredActorView,
-} from '../../../../../dashboard/ui/views.types.ts';
+import type { CommandPreview, KeyedCommand, StoredActorView } from '../../views.types.ts';
 import { Dialog, Table } from '../panel.tsx';
 import { LogReplay, PendingWork } from './cluster-log.tsx';
 

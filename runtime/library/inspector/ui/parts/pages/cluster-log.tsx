@@ -2,7 +2,7 @@
 import { useErrorBoundary, useMemo, useState } from 'preact/hooks';
 import { ago, counted, due, eventName } from '../../names.ts';
 import { now, type DrawnChart } from '../../store.ts';
-import type { LoggedLine, StoredActorView } from '../../../../../dashboard/ui/views.types.ts';
+import type { LoggedLine, StoredActorView } from '../../views.types.ts';
 import { ChartFrame } from '../chart/chart-frame.tsx';
 import { Slider } from '../scrubber.tsx';
 

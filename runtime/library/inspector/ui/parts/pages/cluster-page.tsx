@@ -2,9 +2,8 @@ import { useEffect } from 'preact/hooks';
 import { loadCluster } from '../../api.ts';
 import { clusterActor, clusterApp, linkToStored } from '../../cluster-scope.ts';
 import { ago, counted, due, duration, figure } from '../../names.ts';
-import { cluster, clusterPage, go, now, route } from '../../store.ts';
-import type { ClusterView } from '../../../../../dashboard/ui/views.types.ts';
-import { Crumbs, StoredChart } from '../../../../../dashboard/ui/apps/app-actors.tsx';
+import { cluster, clusterPage, go, now, route, ui } from '../../store.ts';
+import type { ClusterView } from '../../views.types.ts';
 import { Icon } from '../icon.tsx';
 import { Empty, Hint, Panel, Table } from '../panel.tsx';
 import { Badge } from '../status.tsx';
@@ -24,11 +23,7 @@ export function ClusterPage() {
   return (
     <>
       <div class="stack">
-        {app && (
-          <div class="title wide">
-            <Crumbs name={app} tab="actors" />
-          </div>
-        )}
+        {app && ui.value.clusterTitle?.(app)}
         <Sections key={app} />
       </div>
       {actor && <ActorDialog key={actor} path={actor} />}
@@ -53,9 +48,7 @@ function Sections() {
     <>
       <States {...view} />
       {view.listed && <Listed {...view.listed} />}
-      {view.charts?.map((one) => (
-        <StoredChart key={one.path} {...one} />
-      ))}
+      {ui.value.clusterPanels?.(view)}
       {view.held.count > 0 && <Suspended {...view} />}
       {view.waitingSuspects.count > 0 && <Suspects {...view} />}
       <Actors {...view} />

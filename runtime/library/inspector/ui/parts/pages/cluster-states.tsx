@@ -2,7 +2,7 @@
 import { linkToStored, subjectOf } from '../../cluster-scope.ts';
 import { ago, counted, due, figure } from '../../names.ts';
 import { clusterPage, linkTo, now } from '../../store.ts';
-import type { ClusterPage, ClusterView } from '../../../../../dashboard/ui/views.types.ts';
+import type { ClusterView, ClusterPage } from '../../views.types.ts';
 import { Panel, Table } from '../panel.tsx';
 import { Commands } from './cluster-commands.tsx';
 
