@@ -22,6 +22,8 @@ await exploreTree(shop, {
   effects: { charge: { works: (world, { cents }) => (world.total += cents).toFixed() } },
   always: { paid: ({ actors }) => actors['shop/order/1']?.value === 'paid' || actors['shop/order/1//payment']?.value === 'own' },
 } satisfies Options);
+export const keyedCall: Options = { effects: { charge: { works: (_world, _input, _send, { key }) => key } } };
+await exploreTree(shop, { effects: { charge: { works: (_world, _input, _send, { attempt }) => attempt.toFixed() } } });
 declare const exact: Options;
 await exploreTree(shop, exact);
 
