@@ -5,6 +5,7 @@
 import { fromCallback } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
+import { probeText } from '../../machines/workload/diagnosis.ts';
 import {
   DEFAULT_SETTINGS,
   type HealthWatch,
@@ -78,8 +79,8 @@ interface ProbeAddress {
     onlyAssigned: boolean,
     signal: AbortSignal,
   ): Promise<ProbeResult | undefined>;
-  /** A suffix for a "connection refused" message, if the instance listens on other ports. */
-  refusal(): string;
+  /** Explains a refused connection, if the instance listens on other ports. */
+  refusal(): string | undefined;
 }
 
 function createProbeAddress(
@@ -108,7 +109,9 @@ function createProbeAddress(
         settings.socket === undefined
           ? `but PORT is ${watch.toldPort ?? watch.port}`
           : `not at ${settings.socket}`;
-      return others.length === 0 ? '' : `: it listens on port ${others.join(', ')}, ${wanted}`;
+      return others.length === 0
+        ? undefined
+        : `${probeText('other_port', others.join(', '))}, ${wanted}`;
     },
     async move(timeoutMs, onlyAssigned, signal) {
       let first: ProbeResult | undefined;
@@ -160,7 +163,7 @@ async function probeStarting(
   );
   const isUnreachable = !direct.ok && direct.status === null && waitsForListener;
   const seen = (isUnreachable && (await probed.move(timeoutMs, false, signal))) || direct;
-  if (!seen.ok) return failed(seen.message + (seen.isRefused ? probed.refusal() : ''));
+  if (!seen.ok) return failed((seen.isRefused && probed.refusal()) || seen.message);
   const { host, port } = probed.address;
   // No ownership check is needed for a socket, because its directory is private.
   const own = settings.socket === undefined ? [port, settings.healthPort ?? port] : [];

@@ -1,6 +1,7 @@
 /** Binds the instance machine to processes, probes, files and the fabric. */
 import { fromCallback, fromPromise, type InputFrom } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
+import { diagnoseProbe, type Diagnosis } from '../../machines/workload/diagnosis.ts';
 import { RELEASE_REFUSED, workloadError } from '../../machines/workload/errors.ts';
 import type {
   InstanceRecord,
@@ -148,13 +149,16 @@ async function reap(
   await ports.fabric.switchEndpoints([], [record.instance]);
   const process = context.process ?? (await findByToken(ports, record.token));
   const left = process === undefined ? 0 : await killProcess(ports, process);
-  const hasQuit = failure?.code === 'MESH_ERR_INSTANCE_EXITED' && failure.exitCode === 0;
+  const hasExited = failure?.code === 'MESH_ERR_INSTANCE_EXITED';
+  const hasQuit = hasExited && failure.exitCode === 0;
   // The slot learns of the exit only afterwards, so it does not start another instance.
   if (hasQuit && context.settings.mayExit) await finish(ports, record);
+
   const logTail =
     failure === null ? [] : await ports.logs.tail(record.app, record.instance, LOG_TAIL_LINES);
-  const hint = failure === null ? '' : await explainTaken(ports, context);
-  const refusal = failure && (await ports.actorFiles?.report(record.instance))?.refusal;
+  const portConflict = failure === null ? '' : await explainTaken(ports, context);
+  const trial = failure && (await ports.actorFiles?.report(record.instance));
+
   await identities.release(record);
   // Continue on failure: a leftover directory is removed at the next start, but a leftover record
   // would look like an instance.
@@ -165,16 +169,25 @@ async function reap(
   await pruneLogs(ports, record.app).catch((error: unknown) =>
     ports.warn(`removing old logs of ${record.app}`, error),
   );
-  if (typeof refusal === 'string')
-    return { code: RELEASE_REFUSED, message: refusal, instance: record.instance, logTail };
-  return (
-    failure && {
-      ...failure,
-      message: hasQuit && left > 0 ? DAEMON : failure.message + hint,
-      lastProbe: failure.lastProbe ?? context.lastProbe,
+
+  if (failure === null) return null;
+  if (trial?.refusal !== undefined)
+    return {
+      code: RELEASE_REFUSED,
+      message: trial.refusal,
+      instance: record.instance,
       logTail,
-    }
-  );
+      ...(trial.finding && { diagnosis: { code: trial.finding } }),
+    };
+
+  const lastProbe = failure.lastProbe ?? context.lastProbe;
+  const reason = { ...failure, lastProbe, logTail };
+  if (hasQuit && left > 0) return { ...reason, message: DAEMON };
+
+  // If the process exited, a failed probe is only a symptom.
+  const probed = hasExited ? undefined : diagnoseProbe(lastProbe);
+  const diagnosis: Diagnosis | undefined = portConflict ? { code: 'no_network' } : probed;
+  return { ...reason, message: failure.message + portConflict, ...(diagnosis && { diagnosis }) };
 }
 
 /**

@@ -4,6 +4,7 @@
  * taken, it gets its own network namespace.
  */
 import { pause } from '../../machines/kernel/clock.ts';
+import { diagnoseProbe } from '../../machines/workload/diagnosis.ts';
 import type { InstanceRecord, ProcessIdentity } from '../../machines/workload/instance-record.ts';
 import type {
   HealthWatch,
@@ -103,8 +104,10 @@ async function findTaken(
   const listenErrors = lines.filter((line) => CANNOT_LISTEN.test(line));
   // Servers that ignore bind errors simply exit with code 0. So do those that the mesh has stopped.
   const hasQuit = failure?.code === 'MESH_ERR_INSTANCE_EXITED' && exit?.exitCode === 0;
+  const probe = diagnoseProbe(lastProbe)?.code;
   // A response to the health check may come from the program that holds a fixed port.
-  const hasResponded = lastProbe?.startsWith('HTTP ') && settings.port === undefined;
+  const hasResponded =
+    (probe === 'http_status' || probe === 'unfinished_body') && settings.port === undefined;
   if (listenErrors.length === 0 && (!hasQuit || hasResponded || settings.mayExit)) return null;
   const { port: fixed } = settings;
   if (listenErrors.length === 0 && fixed !== undefined && !ownPorts.isTaken(fixed)) return null;

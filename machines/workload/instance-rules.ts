@@ -1,5 +1,6 @@
 /** Types and defaults shared by the instance machine, its slot and the runtime. */
 import type { Confinement, ResourceLimits } from './confinement.ts';
+import type { Diagnosis } from './diagnosis.ts';
 import type { InstanceRecord, ProcessExit, ProcessIdentity } from './instance-record.ts';
 import type { IdentityPolicy, StopSignal } from './manifest.schema.ts';
 import type { Reason } from './plan.ts';
@@ -159,10 +160,20 @@ export const DEFAULT_SETTINGS: LaunchSettings = {
 
 /** Summarises a failed effect's error, without its stack. */
 export function reasonOf(error: unknown, instance?: string): Reason {
-  const { code, message } = (error ?? {}) as { code?: unknown; message?: unknown };
+  const { code, message, details } = (error ?? {}) as {
+    code?: unknown;
+    message?: unknown;
+    details?: { app?: string };
+  };
+  const diagnosis: Diagnosis | undefined =
+    code === 'MESH_ERR_DATA_MISSING' && details?.app
+      ? { code: 'data_missing', value: details.app }
+      : undefined;
+
   return {
     code: typeof code === 'string' ? code : 'MESH_ERR_INSTANCE_FAILED',
     message: typeof message === 'string' ? message : String(error),
     ...(instance === undefined ? {} : { instance }),
+    ...(diagnosis && { diagnosis }),
   };
 }

@@ -10,6 +10,7 @@
  */
 import { and, assertEvent, assign, setup } from 'xstate';
 import { unbound, unboundAction, unboundWatch } from '../kernel/unbound.ts';
+import { diagnoseProbe, probeText } from './diagnosis.ts';
 import type { InstanceRecord, ProcessExit, ProcessIdentity } from './instance-record.ts';
 import {
   DEFAULT_SETTINGS,
@@ -87,9 +88,12 @@ function failureMessage(code: FailureCode, { settings, lastProbe }: InstanceCont
     code === 'MESH_ERR_INSTANCE_NOT_HEALTHY'
       ? ` The limit is ${settings.startTimeoutMs / 1000} s (health.startTimeoutMs).`
       : '';
-  const hint = /^HTTP (?:40[45]|5\d\d)$/.test(lastProbe ?? '')
-    ? ` GET ${settings.healthPath} returned ${lastProbe}.`
-    : '';
+  const status = diagnoseProbe(lastProbe)?.value ?? '';
+  const isPlainStatus = lastProbe === probeText('http_status', status);
+  const hint =
+    isPlainStatus && /^(?:40[45]|5\d\d)$/.test(status)
+      ? ` GET ${settings.healthPath} returned ${lastProbe}.`
+      : '';
   return FAILURES[code] + limit + hint;
 }
 

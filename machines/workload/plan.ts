@@ -213,6 +213,11 @@ export interface Reason {
   readonly signal?: string | null;
   /** The result of the last health check. */
   readonly lastProbe?: string | null;
+  /**
+   * A more specific cause, if one is known, such as `{ code: 'http_status', value: '404' }`. Later
+   * releases may add codes.
+   */
+  readonly diagnosis?: { readonly code: string; readonly value?: string };
   /** At most the last 20 lines, each cut at 1,000 characters. */
   readonly logTail?: readonly string[];
 }

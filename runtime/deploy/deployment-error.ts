@@ -1,11 +1,17 @@
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { plainText } from '../../machines/kernel/terminal-text.ts';
+import {
+  REFUSAL_CODES,
+  type Diagnosis,
+  type ProbeCode,
+  type RefusalCode,
+} from '../../machines/workload/diagnosis.ts';
 import { RELEASE_REFUSED, WORKLOAD_ERRORS } from '../../machines/workload/errors.ts';
 import { IMAGE_ERRORS } from '../../machines/workload/image-errors.ts';
 import type { Deployment, Outcome, Plan, Reason } from '../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../mesh/control/mesh-control.ts';
 import { missingDataHint } from '../workload/data/errors.ts';
-import { TLS_ONLY } from '../workload/process/tls-only.ts';
+import { earlierDiagnosis } from './earlier-wording.ts';
 import { DEPLOY_ERRORS, deployError } from './errors.ts';
 
 const CODES: Readonly<Record<Outcome, keyof typeof DEPLOY_ERRORS>> = {
@@ -35,6 +41,9 @@ const NOT_EXECUTABLE =
   'The program is not executable. Make it executable, then run the app again: chmod +x FILE';
 /** The exit code of a shell for a file that it cannot execute. */
 const CANNOT_EXECUTE = 126;
+
+const NO_DATABASE =
+  'The app cannot connect to its database. Start the database, and set its address in the variable that the app reads: mesh secret set APP DATABASE_URL';
 
 /** Hints for common first-deployment failures, matched against the app's log. */
 const HINTS: readonly (readonly [RegExp, string])[] = [
@@ -83,10 +92,7 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
     /^(?=(.*?(?:error|fail|unable|cannot|could not)))\1(?=(.*?\b(?:load|open|read)))\2.*(?<![\w.])\.env\b(?!\.)|\.env: no such/im,
     'The program needs a .env file, which is never packed. Create an empty one in a Procfile (web: touch .env && exec PROGRAM), and set its variables with: mesh secret set APP --env-file .env',
   ],
-  [
-    /^(?=.*refused).*\b(?:5432|3306|27017|6379)\b|Mongo\w*ServerSelectionError/im,
-    'The app cannot connect to its database. Start the database, and set its address in the variable that the app reads: mesh secret set APP DATABASE_URL',
-  ],
+  [/^(?=.*refused).*\b(?:5432|3306|27017|6379)\b|Mongo\w*ServerSelectionError/im, NO_DATABASE],
   [
     /no such table|(?:relation|Table) \S+ does(?: not|n't) exist|PendingMigrationError/,
     'The database has no tables. Run the migrations first in the Procfile: web: COMMAND-THAT-MIGRATES && exec PROGRAM',
@@ -136,48 +142,71 @@ function writingHint(line: string): string {
   return WRITABLE;
 }
 
-/**
- * Hints matched against the result of the last health check (see
- * `workload/process/health.http.ts`).
- */
-const STATUS_HINTS: readonly (readonly [RegExp, string])[] = [
-  [
-    new RegExp(`^${TLS_ONLY}`),
+/** A hint, and its form for an image. Without one, images get general advice. */
+interface Advice {
+  readonly hint: string;
+  readonly imageHint?: string;
+}
+
+const forAnyApp = (hint: string): Advice => ({ hint, imageHint: hint });
+
+/** Advice about fields of mesh.json, which an image has in apps.toml. */
+const aboutManifest = (hint: string): Advice => ({
+  hint,
+  imageHint: hint.replaceAll('mesh.json', 'apps.toml').replaceAll(/"([\w-]+)": /g, '$1 = '),
+});
+
+const HEALTH_HINTS = {
+  tlsOnly:
     'The proxy handles HTTPS. Turn TLS off in the app, or set port in mesh.json to its port for plain HTTP. If only other apps connect to it, set "type": "tcp".',
-  ],
-  [
-    /^HTTP 30\d/,
+  redirected:
     'The health path redirects. If it redirects to HTTPS or to its own host, send the headers that the app expects with health.headers in mesh.json: "health": { "headers": { "x-forwarded-proto": "https", "host": "HOST" } }. Otherwise, set health.path to the redirect target.',
-  ],
-  [
-    /^HTTP (?:40[013]|421)/,
+  rejected:
     'The app rejects the health check. Send the host or credentials that it expects with health.headers in mesh.json, or set health.path to a public path.',
-  ],
-  [
-    /^HTTP 40[45]/,
+  unknownPath:
     'The app does not serve the health path. Set health.path in mesh.json to a path that exists.',
-  ],
-  [
-    /^HTTP \d+, (?:but the body was not complete|and the body did not end)/,
+  unfinished:
     'The health check response never finishes. Set a path with a short response in mesh.json: "health": { "path": "/PATH" }. If there is none, set "type": "tcp"',
-  ],
-  [
-    /^no valid response \(ERR_SSL_\w*(?:PROTOCOL_VERSION|UNSUPPORTED_PROTOCOL)|^connection reset during the TLS/,
+  oldTls:
     'The mesh connects to apps with TLS 1.3 only. Enable TLS 1.3 in the app. For nginx, set: ssl_protocols TLSv1.3;',
-  ],
-  [
-    /^no valid response \(ERR_SSL_(?:WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG)/,
+  noTls:
     'mesh.json sets serve.tls, but the port does not speak TLS. Serve HTTPS with the files in MESH_CERT_FILE and MESH_KEY_FILE, or remove serve.tls.',
-  ],
-  [
-    /^no valid response \((?:ERR_SSL_|\w*(?:CERT|SIGNATURE))/,
+  handshake:
     'The TLS handshake failed. The app must offer TLS 1.3, present the certificate in MESH_CERT_FILE, and trust the clients of MESH_CA_FILE.',
-  ],
-  [
-    /^(?:no valid (?:response|answer)|connection reset before)/,
+  notHttp:
     'The port does not speak plain HTTP. Turn off TLS in the app, because the mesh terminates TLS. For another protocol, set in mesh.json: "type": "tcp"',
-  ],
-];
+};
+
+/** Advice for the last health check of an instance that never became healthy. */
+const PROBE_ADVICE: Readonly<Record<ProbeCode, (value: string) => Advice | undefined>> = {
+  refused: () => ({ hint: NOT_LISTENING }),
+  other_port: (port) => ({
+    hint: `Port ${port} does not serve HTTP on 127.0.0.1. Listen on that address at the port in PORT. For another protocol, set in mesh.json: "type": "tcp", "port": ${port}`,
+  }),
+  reset: () => aboutManifest(HEALTH_HINTS.notHttp),
+  tls_reset: () => aboutManifest(HEALTH_HINTS.oldTls),
+  tls_only: () => aboutManifest(HEALTH_HINTS.tlsOnly),
+  invalid_response: (errorCode) => aboutManifest(protocolHint(errorCode)),
+  unfinished_body: (status) => statusAdvice(status) ?? aboutManifest(HEALTH_HINTS.unfinished),
+  http_status: statusAdvice,
+};
+
+const isProbeCode = (code: string): code is ProbeCode => Object.hasOwn(PROBE_ADVICE, code);
+
+function statusAdvice(status: string): Advice | undefined {
+  if (status.startsWith('30')) return aboutManifest(HEALTH_HINTS.redirected);
+  if (/40[013]|421/.test(status)) return aboutManifest(HEALTH_HINTS.rejected);
+  return /40[45]/.test(status) ? aboutManifest(HEALTH_HINTS.unknownPath) : undefined;
+}
+
+/** Chooses a hint by an error code of Node or OpenSSL. */
+function protocolHint(code: string): string {
+  if (/^ERR_SSL_\w*(?:PROTOCOL_VERSION|UNSUPPORTED_PROTOCOL)/.test(code))
+    return HEALTH_HINTS.oldTls;
+  if (/^ERR_SSL_(?:WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG)/.test(code))
+    return HEALTH_HINTS.noTls;
+  return /^ERR_SSL_|CERT|SIGNATURE/.test(code) ? HEALTH_HINTS.handshake : HEALTH_HINTS.notHttp;
+}
 
 const PORT_TAKEN = 'Stop the process that is using the port. Find it with `ss -ltnp`.';
 
@@ -186,8 +215,6 @@ const NO_COORDINATOR =
 
 const NO_NETWORK =
   'Make the program listen on the port in PORT. Or install passt, which lets each app use any port: apt-get install passt';
-
-const OTHER_PORT = /^connection refused: it listens on port (\d+)/;
 
 const NOT_LISTENING =
   'The program must listen on 127.0.0.1 at the port in PORT. In mesh.json, set "type": "worker" if it has no port, or raise health.startTimeoutMs if it starts slowly.';
@@ -201,91 +228,103 @@ const hasExited = (reason: Reason | null): boolean => reason?.code === 'MESH_ERR
 /** Only the start of a log line is searched, because some hints take more than linear time. */
 const SEARCHED_LENGTH_MAX = 1_000;
 
-const REFUSED = {
+const REFUSED: Readonly<Record<RefusalCode, string>> = {
   misfits:
     'Declare renamed states in `meta.renamed`, or add `migrate`. To deploy it anyway and suspend the actors that do not fit, add to `mesh run`: --env MESH_ACCEPT=misfits',
   stranded:
     'Give the actors a way to a final state. If they no longer need to finish, add to `mesh run`: --env MESH_ACCEPT=stranded',
   orphans:
     'Keep the actors with `formerPath`, or delete them with `drop`. To deploy it anyway and leave them in the journal, add to `mesh run`: --env MESH_ACCEPT=orphans',
+  unkept: 'To start without the actors, add to `mesh run`: --env MESH_ACCEPT=orphans',
 };
 
-/** The narrowest value of MESH_ACCEPT that overrides a refusal. An app reports only the message. */
-function findingIn({ message }: Reason): keyof typeof REFUSED {
-  if (message.includes('does not run the stored actors')) return 'orphans';
-  return message.includes('MESH_ACCEPT=stranded') ? 'stranded' : 'misfits';
-}
+/** A code of a later release matches no case, so it gets the general advice. */
+const diagnose = (reason: Reason) =>
+  (reason.diagnosis as Diagnosis | undefined) ?? earlierDiagnosis(reason);
+
+/** The default is `misfits`, because that value of MESH_ACCEPT overrides every refusal. */
+const refusalCode = (reason: Reason): RefusalCode =>
+  REFUSAL_CODES.find((code) => code === diagnose(reason)?.code) ?? 'misfits';
 
 const IMAGE_EXITED =
   'Fix the error above. Set variables with `mesh secret set APP NAME`, and the command, user and volumes in apps.toml. For a command that is meant to exit, set there: mayExit = true';
 const IMAGE_NOT_LISTENING =
   'The container does not accept connections on its port. In apps.toml, set the right port, or type = "worker" if it has none, or raise health.startTimeoutMs if it starts slowly.';
-/** Marks the hints that only apply to an app from a folder. */
-const FOLDER_ONLY = /Procfile|mesh\.json|package|folder|chmod|CRLF|TMPDIR|in PORT/;
 
 /** Returns a hint for the failure, if one is known. */
 export function hintFor(reason: Reason | null, isImage = false): { readonly hint?: string } {
-  const { hint } = generalHint(reason);
-  if (hint === undefined) return {};
-  if (!isImage || !FOLDER_ONLY.test(hint) || reason?.code.startsWith('MESH_ERR_IMAGE_'))
-    return { hint };
-  if (!STATUS_HINTS.some(([, one]) => one === hint))
-    return {
-      hint:
-        reason?.lastProbe?.startsWith('connection refused') && !hasExited(reason)
-          ? IMAGE_NOT_LISTENING
-          : IMAGE_EXITED,
-    };
-  return { hint: hint.replaceAll('mesh.json', 'apps.toml').replaceAll(/"([\w-]+)": /g, '$1 = ') };
+  if (reason === null) return {};
+  const advice = adviceByCode(reason) ?? adviceByLog(reason);
+  if (advice === undefined) return {};
+  return { hint: isImage ? (advice.imageHint ?? generalImageHint(reason)) : advice.hint };
 }
 
-function generalHint(reason: Reason | null): { readonly hint?: string } {
-  if (reason?.code === RELEASE_REFUSED && reason.message.includes('to "keep" in mesh.json'))
-    return { hint: 'To start without the actors, add to `mesh run`: --env MESH_ACCEPT=orphans' };
-  if (reason?.code === RELEASE_REFUSED) return { hint: REFUSED[findingIn(reason)] };
-  const [, withoutData] = /The data of (\S+) is missing/.exec(reason?.message ?? '') ?? [];
-  if (withoutData !== undefined) return { hint: missingDataHint(withoutData) };
-  if (/cannot have (?:its own network|a network of its own)/.test(reason?.message ?? ''))
-    return { hint: NO_NETWORK };
-  if (reason?.message.endsWith('this mesh has no Coordinator.')) return { hint: NO_COORDINATOR };
-  const imageError = Object.entries(IMAGE_ERRORS).find(([code]) => code === reason?.code);
-  if (imageError !== undefined) return { hint: imageError[1].hint };
-  if (reason?.code === 'MESH_ERR_INSTANCE_PORT_HIJACKED') return { hint: PORT_TAKEN };
-  if (reason?.code === 'MESH_ERR_INSTANCE_PORT_EXPOSED')
-    return { hint: WORKLOAD_ERRORS[reason.code].hint };
-  if (reason?.code === 'MESH_ERR_INSTANCE_NOT_HEALTHY') {
-    const { lastProbe } = reason;
-    if (lastProbe === 'connection refused') return { hint: NOT_LISTENING };
-    const [, hint] = STATUS_HINTS.find(([status]) => status.test(lastProbe ?? '')) ?? [];
-    if (hint !== undefined) return { hint };
-    const [, port] = OTHER_PORT.exec(lastProbe ?? '') ?? [];
-    if (port !== undefined)
-      return {
-        hint: `Port ${port} does not serve HTTP on 127.0.0.1. Listen on that address at the port in PORT. For another protocol, set in mesh.json: "type": "tcp", "port": ${port}`,
-      };
+function generalImageHint(reason: Reason): string {
+  const code = diagnose(reason)?.code;
+  const isRefused = code === 'refused' || code === 'other_port';
+  return isRefused && !hasExited(reason) ? IMAGE_NOT_LISTENING : IMAGE_EXITED;
+}
+
+function adviceByCode(reason: Reason): Advice | undefined {
+  const { code, value = '' } = diagnose(reason) ?? {};
+  if (code === 'data_missing') return forAnyApp(missingDataHint(value));
+  if (code === 'no_network') return { hint: NO_NETWORK };
+
+  const imageError = Object.entries(IMAGE_ERRORS).find(([errorCode]) => errorCode === reason.code);
+  if (imageError !== undefined) return forAnyApp(imageError[1].hint);
+
+  switch (reason.code) {
+    case RELEASE_REFUSED:
+      return forAnyApp(REFUSED[refusalCode(reason)]);
+    case 'MESH_ERR_CERTIFICATE_NO_COORDINATOR':
+      return forAnyApp(NO_COORDINATOR);
+    case 'MESH_ERR_INSTANCE_PORT_HIJACKED':
+      return forAnyApp(PORT_TAKEN);
+    case 'MESH_ERR_INSTANCE_PORT_EXPOSED':
+      return forAnyApp(WORKLOAD_ERRORS[reason.code].hint);
+    case 'MESH_ERR_INSTANCE_NOT_HEALTHY':
+      return code && isProbeCode(code) ? PROBE_ADVICE[code](value) : undefined;
+    default:
+      return undefined;
   }
-  const text = reason?.logTail?.map((line) => line.slice(0, SEARCHED_LENGTH_MAX)).join('\n') ?? '';
-  const found = HINTS.find(([pattern]) => pattern.test(text));
-  if (found !== undefined) return { hint: found[1] };
-  if (reason?.exitCode === CANNOT_EXECUTE && /permission denied/i.test(text))
+}
+
+/** Recognizes the messages of other programs in the app's log. */
+function adviceByLog(reason: Reason): Advice | undefined {
+  const log = reason.logTail?.map((line) => line.slice(0, SEARCHED_LENGTH_MAX)).join('\n') ?? '';
+
+  const [, hint] = HINTS.find(([pattern]) => pattern.test(log)) ?? [];
+  if (hint !== undefined) return hint === NO_DATABASE ? forAnyApp(hint) : { hint };
+  if (reason.exitCode === CANNOT_EXECUTE && /permission denied/i.test(log))
     return { hint: NOT_EXECUTABLE };
-  const name = NO_VARIABLE.map((pattern) => pattern.exec(text)?.[1]).find(Boolean);
-  if (name !== undefined)
-    return {
-      hint: `The app needs an environment variable: mesh secret set APP ${name.toUpperCase()}`,
-    };
-  const [inputError] = CANNOT_WRITE.exec(text) ?? [];
-  if (inputError !== undefined) return { hint: writingHint(inputError) };
-  if (NO_FILE.test(text)) return { hint: NOT_PACKED };
-  const isDone = hasExited(reason) && (reason?.exitCode === 0 || /^[^\w\n]*usage\b/im.test(text));
-  return isDone ? { hint: NOT_SERVING } : {};
+
+  const variable = NO_VARIABLE.map((pattern) => pattern.exec(log)?.[1]).find(Boolean);
+  if (variable !== undefined)
+    return forAnyApp(
+      `The app needs an environment variable: mesh secret set APP ${variable.toUpperCase()}`,
+    );
+
+  const [writeError] = CANNOT_WRITE.exec(log) ?? [];
+  if (writeError !== undefined) return { hint: writingHint(writeError) };
+  if (NO_FILE.test(log)) return { hint: NOT_PACKED };
+
+  const isDone = hasExited(reason) && (reason.exitCode === 0 || /^[^\w\n]*usage\b/im.test(log));
+  return isDone ? { hint: NOT_SERVING } : undefined;
 }
 
 /** An old package cannot be given a `migrate`, and `mesh rollback` has no `--env`. */
-const rollbackHint = (deployment: Deployment | undefined, reason: Reason | null) =>
-  reason?.code === RELEASE_REFUSED && deployment?.changes?.some(({ kind }) => kind === 'rollback')
-    ? `Deploy the old code as a new release, with ${findingIn(reason) === 'orphans' ? 'a supervisor for' : 'a `version` and a `migrate` that fit'} the stored actors. To roll back anyway: mesh run APP ${deployment.digest.slice(0, 12)} --older --env MESH_ACCEPT=${findingIn(reason)}`
-    : undefined;
+function rollbackHint(
+  deployment: Deployment | undefined,
+  reason: Reason | null,
+): string | undefined {
+  if (reason?.code !== RELEASE_REFUSED) return undefined;
+  if (!deployment?.changes?.some(({ kind }) => kind === 'rollback')) return undefined;
+
+  const code = refusalCode(reason);
+  const accepted = code === 'unkept' ? 'orphans' : code;
+  const fix = accepted === 'orphans' ? 'a supervisor for' : 'a `version` and a `migrate` that fit';
+  return `Deploy the old code as a new release, with ${fix} the stored actors. To roll back anyway: mesh run APP ${deployment.digest.slice(0, 12)} --older --env MESH_ACCEPT=${accepted}`;
+}
 
 /** Builds the error for a deployment that did not succeed. */
 export function deploymentError(

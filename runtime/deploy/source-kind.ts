@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { readStart } from '../workload/spore/file-identity.ts';
-import { KIND_BYTES, describeFile } from '../workload/spore/file-kind.ts';
+import { KIND_BYTES, looksLikeSpore } from '../workload/spore/file-kind.ts';
 import { findStartOfFile } from '../workload/start-command.ts';
 
 const TAR_TIMEOUT_MS = 120_000;
@@ -35,6 +35,6 @@ export const isImageSource = (source: string): boolean => imageTransport(source)
 /** True for a folder or program, which must be packed first. Anything else must be a spore. */
 export function isSource(path: string): boolean {
   if (statSync(path).isDirectory()) return true;
-  const isSpore = describeFile(path, readStart(path, KIND_BYTES)) === 'a spore';
+  const isSpore = looksLikeSpore(path, readStart(path, KIND_BYTES));
   return !isSpore && findStartOfFile(path, '') !== undefined;
 }

@@ -20,7 +20,12 @@ import { createWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import { plainJson, savedText } from '../system/saved-text.ts';
 import { appNameOf } from '../workload/folder-manifest.ts';
 import { readSmallFile, readStart } from '../workload/spore/file-identity.ts';
-import { KIND_BYTES, describeFile } from '../workload/spore/file-kind.ts';
+import {
+  KIND_BYTES,
+  describeFile,
+  looksLikeJson,
+  looksLikeSpore,
+} from '../workload/spore/file-kind.ts';
 import { readKey } from '../workload/spore/keys.fs.ts';
 import { packSpore as packProgram, type PackedSpore } from '../workload/spore/pack.ts';
 import { createRepo } from '../workload/spore/repo.fs.ts';
@@ -79,7 +84,7 @@ async function pack(options: PackSporeOptions, pool: WorkerPool): Promise<Packed
       `createdAt must be a time such as 2026-01-02T03:04:05Z, not "${createdAt}".`,
     );
   const isFolder = statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
-  if (!isFolder && describeFile(path, readStart(path, KIND_BYTES)) === 'a spore')
+  if (!isFolder && looksLikeSpore(path, readStart(path, KIND_BYTES)))
     throw deployError('MESH_ERR_CLI_USAGE', `${basename(path)} is already a package.`, {
       hint: `Publish it with \`mesh publish ${shellWord(path)}\`.`,
     });
@@ -109,11 +114,15 @@ async function pack(options: PackSporeOptions, pool: WorkerPool): Promise<Packed
 function readManifestJson(path: string): unknown {
   const bytes = readSmallFile(path, MANIFEST_BYTES_MAX);
   const json = plainJson(savedText(bytes, path, { isLenient: true }));
-  const what = describeFile(path, /^\s*\{/.test(json) ? Buffer.from(json) : bytes);
-  if (what !== 'a manifest' && what !== 'a JSON file')
-    throw sporeError('MESH_ERR_SPORE_JSON', `${path} is ${what}, not a manifest.`, {
-      hint: 'Specify a JSON manifest with --manifest.',
-    });
+  const content = /^\s*\{/.test(json) ? Buffer.from(json) : bytes;
+  if (!looksLikeJson(path, content))
+    throw sporeError(
+      'MESH_ERR_SPORE_JSON',
+      `${path} is ${describeFile(path, content)}, not a manifest.`,
+      {
+        hint: 'Specify a JSON manifest with --manifest.',
+      },
+    );
   return parseStrictJson(plainJson(savedText(bytes, path)));
 }
 

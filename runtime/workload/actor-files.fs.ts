@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import type { ActorFiles } from '../../actors/workload/ports/instance.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { plainText } from '../../machines/kernel/terminal-text.ts';
+import { REFUSAL_CODES } from '../../machines/workload/diagnosis.ts';
 import type { PreparedFiles } from '../../machines/workload/instance-rules.ts';
 import { instanceFolder, type HomePaths } from '../system/home.ts';
 import type { Announcement } from '../library/storage/keyed/announce.ts';
@@ -81,7 +82,8 @@ export function createActorFiles(paths: Paths): ActorFiles {
     async report(instance) {
       const fields = await readFields(`${trialOf(instance)}.report`);
       const message = plainText(fields?.['message'] ?? '');
-      if (fields?.['state'] === 'refused') return { refusal: message };
+      const finding = REFUSAL_CODES.find((code) => code === fields?.['finding']);
+      if (fields?.['state'] === 'refused') return { refusal: message, ...(finding && { finding }) };
       if (message) return { warning: message };
       return fields && { isChecking: fields['state'] === 'checking' };
     },

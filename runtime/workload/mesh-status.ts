@@ -32,6 +32,8 @@ export interface AppStatus {
    * request.
    */
   readonly why: string | null;
+  /** Set if `why` is about the app's volume or a job's last run. */
+  readonly whyCode?: 'volume_unavailable' | 'run_failed';
   readonly plan: Plan;
   /**
    * The trust store ID of the key that signed the plan's spore. Null if the spore cannot be read.

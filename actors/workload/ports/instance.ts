@@ -1,6 +1,7 @@
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
+import type { RefusalCode } from '../../../machines/workload/diagnosis.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { Configuration } from '../../../machines/workload/plan.ts';
 import type {
@@ -59,6 +60,8 @@ export interface ActorFiles {
   report(instance: string): Promise<{
     readonly isChecking?: boolean;
     readonly refusal?: string;
+    /** The code of the refusal. Earlier libraries report none. */
+    readonly finding?: RefusalCode;
     readonly warning?: string;
   } | null>;
 }

@@ -4,7 +4,7 @@ import { homedir, hostname } from 'node:os';
 import { basename, join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { readStart } from '../../workload/spore/file-identity.ts';
-import { KIND_BYTES, describeFile } from '../../workload/spore/file-kind.ts';
+import { KIND_BYTES, looksLikeSpore } from '../../workload/spore/file-kind.ts';
 import { ensureKey, keyInText, readKey } from '../../workload/spore/keys.fs.ts';
 import { removeLeftovers, tempName } from '../../workload/spore/repo-temp.fs.ts';
 import type { KeyFile } from '../../workload/spore/signing.ts';
@@ -40,7 +40,7 @@ interface Published {
 export const needsPacking = ({ source, image }: Source): boolean =>
   image !== undefined ||
   statSync(source).isDirectory() ||
-  describeFile(source, readStart(source, KIND_BYTES)) !== 'a spore';
+  !looksLikeSpore(source, readStart(source, KIND_BYTES));
 
 /** The packing options that depend on the server. */
 export const forServer = (

@@ -16,7 +16,7 @@ import type { MeshParts } from '../compose.ts';
 import type { DeploymentProgress, JobView } from '../control/mesh-control.ts';
 import { failureOf, wasInterrupted } from '../jobs/job-history.ts';
 import { manifestOfPlan } from '../jobs/jobs.ts';
-import type { AppState, AppStatus, InstanceView } from '../../workload/mesh-status.ts';
+import type { AppStatus, InstanceView } from '../../workload/mesh-status.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import { broadcast } from '../servers/broadcast.ts';
 import { volumeBlockerOf, blockerOf, formatBlocker } from './blockers.ts';
@@ -113,10 +113,7 @@ const sortKey = ({ app, node: agent, role, instance }: InstanceView): string =>
 
 const compareRows = (a: InstanceView, b: InstanceView) => sortKey(a).localeCompare(sortKey(b));
 
-interface Verdict {
-  readonly state: AppState;
-  readonly why: string | null;
-}
+type Verdict = Pick<AppStatus, 'state' | 'why' | 'whyCode'>;
 
 /** An app's state, with a sentence of explanation if the state alone does not give the reason. */
 function verdictOf({ plan, deployments, assignments, reports }: AppView): Verdict {
@@ -186,7 +183,11 @@ async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
   const isWanted = plan.intent === 'run' || verdict.state === 'failed';
   const volume = isWanted ? await volumeBlockerOf(mesh, plan.app) : undefined;
   if (volume !== undefined)
-    return { state: plan.intent === 'run' ? 'degraded' : 'failed', why: formatBlocker(volume) };
+    return {
+      state: plan.intent === 'run' ? 'degraded' : 'failed',
+      why: formatBlocker(volume),
+      whyCode: 'volume_unavailable',
+    };
   const isShort = verdict.state === 'deploying' || verdict.state === 'degraded';
   const blocker = isShort ? await blockerOf(mesh, plan) : undefined;
   if (blocker) return { ...verdict, why: `${verdict.why} ${formatBlocker(blocker)}` };
@@ -215,7 +216,7 @@ export async function withLastRun(
     const failure = last && failureOf(last);
     if (!last || !failure) return status;
     const why = `The run at ${last.startedAt} failed. ${failure} ${status.why}`;
-    return { ...status, state: 'failed', why };
+    return { ...status, state: 'failed', why, whyCode: 'run_failed' };
   } catch (error) {
     // The job was stopped in the meantime.
     if (codeOf(error) === 'MESH_ERR_FABRIC_INVALID') return status;

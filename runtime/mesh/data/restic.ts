@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { pause } from '../../../machines/kernel/clock.ts';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { orNull } from '../../workload/process/proc.ts';
@@ -29,7 +29,7 @@ const PARTIAL_TAG = 'mycelium-mesh-partial';
 const RETENTION = ['--keep-last=10', '--keep-daily=7', '--keep-weekly=4', '--keep-monthly=12'];
 const UNREADABLE = /Load\(<(?:data|index).*retrying.*(?:EOF|no such file)/;
 
-const VANISHED = /A backup in .* is damaged|Load\(<(?:data|index).*(?:not exist|no such file)/;
+const VANISHED = /Load\(<(?:data|index).*(?:not exist|no such file)/;
 
 /**
  * Reads take no lock, so the removal of old backups can delete a file that restic is about to read.
@@ -39,7 +39,8 @@ async function retryIfVanished<Result>(read: () => Promise<Result>): Promise<Res
   try {
     return await read();
   } catch (error) {
-    if (!VANISHED.test(String(error))) throw error;
+    const isDamaged = error instanceof CodedError && error.details?.['isDamaged'] === true;
+    if (!isDamaged && !VANISHED.test(String(error))) throw error;
     return read();
   }
 }
@@ -131,6 +132,7 @@ export class Restic {
         `A backup in ${this.target} is damaged: ${damaged[0]}.`,
         {
           hint: "Remove its file from the target's `snapshots` directory to use the other backups.",
+          details: { isDamaged: true },
         },
       );
     const found = JSON.parse(stdout) as { short_id: string; time: string; tags: string[] }[] | null;

@@ -46,13 +46,23 @@ const REFUSALS: readonly (readonly [RegExp, string, string])[] = [
     'it requires a user with write access to /mesh/',
     'Set etcd_user and etcd_password_file in mesh.toml, and grant access: etcdctl role grant-permission ROLE --prefix=true readwrite /mesh/',
   ],
-  [
-    /answered 503: (?!etcdserver)/,
-    'its JSON gateway cannot connect to etcd itself, which happens with a server-only certificate',
-    'Give etcd a certificate with the extended key usages serverAuth and clientAuth.',
-  ],
-  [/answered 404/, 'its JSON gateway is turned off', 'Start etcd with --enable-grpc-gateway=true.'],
 ];
+
+function explainRefusal(error: unknown): readonly [meaning?: string, hint?: string] {
+  const message = errorMessage(error);
+  const refusal = REFUSALS.find(([pattern]) => pattern.test(message));
+  if (refusal !== undefined) return [refusal[1], refusal[2]];
+
+  const status = error instanceof EtcdError ? error.status : undefined;
+  if (status === 404)
+    return ['its JSON gateway is turned off', 'Start etcd with --enable-grpc-gateway=true.'];
+  if (status === 503 && !message.includes('etcdserver:'))
+    return [
+      'its JSON gateway cannot connect to etcd itself, which happens with a server-only certificate',
+      'Give etcd a certificate with the extended key usages serverAuth and clientAuth.',
+    ];
+  return [];
+}
 
 /** Reads the configured files. Throws MESH_ERR_MACHINE_STORE. */
 export function readExternalEtcd({ urls, user, ...files }: StoreSettings): GivenStore {
@@ -83,9 +93,9 @@ export async function openExternalEtcd(settings: StoreSettings): Promise<GivenSt
   const client = new EtcdClient({ urls: store.urls, tls: () => store });
   const refuse = (cause: unknown): never => {
     const message = errorMessage(cause);
-    const [, meaning, hint = CHECK_SETTINGS] = REFUSALS.find(([text]) => text.test(message)) ?? [];
-    const found = meaning === undefined ? message : `${meaning} (${message})`;
-    throw serverError('MESH_ERR_MACHINE_STORE', `etcd at ${where}: ${found}.`, { cause, hint });
+    const [meaning, hint = CHECK_SETTINGS] = explainRefusal(cause);
+    const problem = meaning === undefined ? message : `${meaning} (${message})`;
+    throw serverError('MESH_ERR_MACHINE_STORE', `etcd at ${where}: ${problem}.`, { cause, hint });
   };
   refuseOldEtcd(where, await client.version().catch(refuse));
   await tryCalls(client).catch(refuse);
@@ -109,8 +119,8 @@ function read(file: string, isValue: boolean): string {
     if (isValue) return readSavedText(file, { isValue });
     return trimmedLines(readSavedText(file, { isLenient: true })).join('\n');
   } catch (cause) {
-    const found = errorMessage(cause);
-    throw serverError('MESH_ERR_MACHINE_STORE', `Reading ${file} failed: ${found}.`, {
+    const problem = errorMessage(cause);
+    throw serverError('MESH_ERR_MACHINE_STORE', `Reading ${file} failed: ${problem}.`, {
       cause,
       hint: 'Check etcd_ca, etcd_cert, etcd_key and etcd_password_file in mesh.toml.',
     });

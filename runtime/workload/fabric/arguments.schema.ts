@@ -166,7 +166,8 @@ export const planRequestSchema: z.ZodType<PlanRequest> = processSchema
 
 const truncateLine = (line: string): string => line.slice(0, LOG_LINE_CHARACTERS_MAX);
 
-const reasonSchema: z.ZodType<Reason> = z.strictObject({
+/** Not strict, because a rollout passes on reasons from servers that may run a later release. */
+const reasonSchema: z.ZodType<Reason> = z.object({
   code: text,
   message: z.string().transform((message) => message.slice(0, MESSAGE_CHARACTERS_MAX)),
   node: text.exactOptional(),
@@ -174,6 +175,9 @@ const reasonSchema: z.ZodType<Reason> = z.strictObject({
   exitCode: z.int().nullable().exactOptional(),
   signal: text.nullable().exactOptional(),
   lastProbe: z.string().transform(truncateLine).nullable().exactOptional(),
+  diagnosis: z
+    .object({ code: text, value: z.string().transform(truncateLine).exactOptional() })
+    .exactOptional(),
   logTail: z
     .array(z.string())
     .transform((lines) => lines.slice(-LOG_LINES_MAX).map(truncateLine))

@@ -11,6 +11,7 @@ import type { AppView, Fabric, Unsubscribe } from '../../../actors/workload/port
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { ErrorDetails } from '../../../machines/kernel/coded-error.ts';
 import { changesOf, isDeployedWith } from '../../../machines/workload/changes.ts';
+import type { Diagnosis } from '../../../machines/workload/diagnosis.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import {
   place,
@@ -924,7 +925,8 @@ function revertWithoutData(db: Database, nowMs: number): void {
     if (rows.dataHome(db, dataNameOf(plan))?.machine !== REMOVED_SERVER) continue;
     const { app, generation } = plan;
     const message = `The data of ${app} is missing: its server was removed.`;
-    const reason = { code: 'MESH_ERR_DATA_MISSING', message };
+    const diagnosis: Diagnosis = { code: 'data_missing', value: app };
+    const reason = { code: 'MESH_ERR_DATA_MISSING', message, diagnosis };
     end(db, { app, generation, outcome: 'reverted', reason }, nowMs);
   }
 }

@@ -4,6 +4,7 @@ import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord, InstanceRole } from '../../../machines/workload/instance-record.ts';
 import {
   REMOVED_SERVER,
+  type AgentRecord,
   type Assignment,
   type Budget,
   type Change,
@@ -12,11 +13,11 @@ import {
   type Deployment,
   type Endpoint,
   type HostClaim,
-  type AgentRecord,
   type Nutrients,
   type Origin,
   type Permission,
   type Plan,
+  type Reason,
   type Slot,
   type SlotReport,
   type Ties,
@@ -307,10 +308,27 @@ export function permitAll(db: Database, app: string, permission: Permission): vo
   db.run('UPDATE slots SET permission = :permission WHERE app = :app', { app, permission });
 }
 
+type ReportRow = Omit<SlotReport, 'reason'> & { readonly reason: string | null };
+
+/**
+ * Release 0.4.0 cannot revert a deployment if the reason in a slot's report has an unknown field.
+ * So the diagnosis is stored on a line of its own under a duplicate key, which `JSON.parse`
+ * overwrites: `{"code":DIAGNOSIS,` and then `"code":"MESH_ERR_…","message":…}`.
+ */
+function encodeReason({ diagnosis, ...reason }: Reason): string {
+  const json = JSON.stringify(reason);
+  return diagnosis ? `{"code":${JSON.stringify(diagnosis)},\n${json.slice(1)}` : json;
+}
+
+function decodeReason(json: string): Reason {
+  const [, diagnosis] = /^\{"code":(\{.*\}),\n/.exec(json) ?? [];
+  return { ...JSON.parse(json), ...(diagnosis && { diagnosis: JSON.parse(diagnosis) }) };
+}
+
 export function reportsOf(db: Database, app: string): SlotReport[] {
   return db
-    .all<SlotReport>('SELECT * FROM slotReports WHERE app = :app ORDER BY node, ordinal', { app })
-    .map((row) => decoded(row, 'reason'));
+    .all<ReportRow>('SELECT * FROM slotReports WHERE app = :app ORDER BY node, ordinal', { app })
+    .map((row) => ({ ...row, reason: row.reason === null ? null : decodeReason(row.reason) }));
 }
 
 /** `newest` is the generation of the app's plan. Reports for a later generation are ignored. */
@@ -324,7 +342,8 @@ export function putReport(db: Database, report: SlotReport, newest: number): voi
   const hasSlot = db.get(`SELECT 1 AS found FROM slots WHERE ${OF_SLOT}`, key) !== undefined;
   if (!hasSlot && report.state === 'stopped')
     db.run(`DELETE FROM slotReports WHERE ${OF_SLOT}`, key);
-  else if (hasSlot || agentRow(db, report.node)) db.put('slotReports', report);
+  else if (hasSlot || agentRow(db, report.node))
+    db.put('slotReports', { ...report, reason: report.reason && encodeReason(report.reason) });
 }
 
 // Drained servers and the location of app data.

@@ -5,6 +5,7 @@ import type {
   ProbeRequest,
   ProbeResult,
 } from '../../../actors/workload/ports/process.ts';
+import { probeText } from '../../../machines/workload/diagnosis.ts';
 import { isIdentityFault, type UpstreamTls } from '../../edge/upstream-tls.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
@@ -26,7 +27,7 @@ const TURNS_MAX = 8;
 /** nginx, Apache, Go and Tomcat answer plain HTTP on a TLS port with status 400 and such a word. */
 const MENTIONS_TLS = /\b(?:HTTPS|TLS|SSL)\b/;
 
-const REFUSED = 'connection refused';
+const REFUSED = probeText('refused');
 /**
  * Errors that mean this server or process ran out of a resource. They say nothing about the app's
  * health.
@@ -192,8 +193,7 @@ class Attempt {
       if (error === NO_IDENTITY) this.#conclude(inconclusive(error.message, 'own_identity'));
       else if (isIdentityFault(socket, error))
         this.#conclude(inconclusive(connectionMessageOf(error), 'identity'));
-      else if (codeOf(error) === 'ECONNRESET')
-        this.#conclude(failed('connection reset during the TLS handshake'));
+      else if (codeOf(error) === 'ECONNRESET') this.#conclude(failed(probeText('tls_reset')));
       else this.#refused(error);
     });
     socket.once('connect', () => (this.#isRefused = false));
@@ -213,7 +213,7 @@ class Attempt {
       headers: { accept: '*/*', 'user-agent': 'mesh-health', ...headers, connection: 'close' },
     });
     request.on('error', (error) => this.#concludeUnlessTls(failed(connectionMessageOf(error))));
-    request.on('upgrade', () => this.#conclude(failed('HTTP 101', 101)));
+    request.on('upgrade', () => this.#conclude(failed(probeText('http_status', 101), 101)));
     request.on('response', (response) => this.#onResponse(response));
     request.end();
   }
@@ -249,7 +249,7 @@ class Attempt {
     const { statusCode = 0 } = response;
     this.#status = statusCode;
     if (!isHealthy(this.#probe.path, statusCode)) {
-      const result = failed(`HTTP ${statusCode}`, statusCode);
+      const result = failed(probeText('http_status', statusCode), statusCode);
       return statusCode === 400 ? this.#concludeUnlessTls(result) : this.#conclude(result);
     }
 
@@ -261,20 +261,22 @@ class Attempt {
       if (size > HEALTH_BODY_BYTES_MAX) this.#conclude({ ok: true, status: statusCode });
     });
     response.on('end', () => this.#conclude({ ok: true, status: statusCode }));
-    response.on('error', () => this.#conclude(failed('HTTP 200, but the body was truncated', 200)));
+    response.on('error', () =>
+      this.#conclude(failed(`${probeText('http_status', 200)}, but the body was truncated`, 200)),
+    );
   }
 }
 
 function timeoutResult(status: number | null, timeoutMs: number): ProbeResult {
   return status === null
     ? failed(`no response within ${timeoutMs} ms`)
-    : failed(`HTTP ${status}, but the body was not complete within ${timeoutMs} ms`, status);
+    : failed(`${probeText('unfinished_body', status)} within ${timeoutMs} ms`, status);
 }
 
 function connectionMessageOf(error: Error): string {
   const code = codeOf(error);
   if (code === 'ECONNREFUSED') return REFUSED;
   if (code?.startsWith('MESH_ERR_')) return error.message;
-  if (code === 'ECONNRESET') return 'connection reset before a response';
-  return code === undefined ? error.message : `no valid response (${code})`;
+  if (code === 'ECONNRESET') return probeText('reset');
+  return code === undefined ? error.message : probeText('invalid_response', code);
 }

@@ -2,8 +2,9 @@
 import type { ProbeRequest } from '../../../actors/workload/ports/process.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { probeText } from '../../../machines/workload/diagnosis.ts';
 
-export const TLS_ONLY = 'the port speaks only TLS, but the proxy sends plain HTTP';
+export const TLS_ONLY = probeText('tls_only');
 
 /** A starting app is probed many times a second, and may log each handshake. */
 const RETRY_MS = 1_000;

@@ -15,6 +15,7 @@ interface FileKind {
   readonly what: string;
   /** Advice on what to do instead. NAME is a placeholder for the file name. */
   readonly hint?: string;
+  readonly isJson?: true;
 }
 
 const PACK = '`mesh build` packs it';
@@ -97,9 +98,19 @@ function textKind(path: string, start: Buffer, text: string): FileKind {
   if (SCRIPTS.has(extname(path).toLowerCase())) return { what: 'a script', hint: PACK };
   if (!/^\s*[[{]/.test(text)) return { what: 'a text file' };
   return text.includes('"runtime"') && text.includes('"version"')
-    ? { what: 'a manifest', hint: '`mesh build -m NAME BINARY` packs a program with it' }
-    : { what: 'a JSON file' };
+    ? {
+        what: 'a manifest',
+        hint: '`mesh build -m NAME BINARY` packs a program with it',
+        isJson: true,
+      }
+    : { what: 'a JSON file', isJson: true };
 }
+
+export const looksLikeSpore = (path: string, start: Buffer): boolean =>
+  kindOf(path, start) === undefined;
+
+export const looksLikeJson = (path: string, start: Buffer): boolean =>
+  kindOf(path, start)?.isJson === true;
 
 /** Describes a file with its article, such as "a script" or "a spore". */
 export const describeFile = (path: string, start: Buffer): string =>

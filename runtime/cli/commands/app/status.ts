@@ -1,5 +1,6 @@
 import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import type { SlotReport } from '../../../../machines/workload/plan.ts';
+import { earlierWhyCode } from '../../../deploy/earlier-wording.ts';
 import type { EdgeFailure } from '../../../edge/telemetry.ts';
 import type { HostCertificate } from '../../../edge/tls/acme.ts';
 import type { AppDisk } from '../../../dashboard/ui/views.types.ts';
@@ -138,14 +139,16 @@ export function sortByUrgency<App extends Pick<AppStatus, 'app' | 'state'>>(
 /** Returns advice for a failing app, or undefined for any other app. */
 function statusHint(status: AppStatus): string | undefined {
   const { app, state, why, plan, slots, deployments, isImage } = status;
+  const whyCode = status.whyCode ?? earlierWhyCode(why);
+
   // If the app's data is unavailable, the reason already includes the commands to run.
-  if (!FAILING_STATES.includes(state) || why?.startsWith('Its data ')) return undefined;
+  if (!FAILING_STATES.includes(state) || whyCode === 'volume_unavailable') return undefined;
   // A deployed job: either a run has failed, or the job cannot run and the reason says what to do.
-  // An older runtime writes "The run of".
   if (state === 'failed' && plan.intent === 'run')
-    return /^The run (?:at|of) /.test(why ?? '')
+    return whyCode === 'run_failed'
       ? `Check its logs: mesh logs ${app}. Run it again: mesh job run ${app}`
       : undefined;
+
   const reason = slots.find((slot) => slot.reason !== null)?.reason ?? deployments[0]?.reason;
   const last = deployments.find(({ outcome }) => outcome === 'succeeded');
   const canRollBack = deployments.some(
