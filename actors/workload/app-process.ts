@@ -67,6 +67,7 @@ export async function processSpecOf(
   const logPath = await ports.logs
     .prepare(record.app, record.instance)
     .catch((error: unknown) => withoutLog(ports, record, error));
+
   const inImage = files.confinement?.image?.ports;
   const extraPorts = Object.entries((await ports.ports.extraPorts?.(record)) ?? {}).map(
     ([name, outer]) => [name, Number(inImage?.[name] ?? outer), outer] as const,
@@ -76,10 +77,12 @@ export async function processSpecOf(
       (all, [name, number]) => all.replaceAll(`{port:${name}}`, String(number)),
       text.replaceAll(PORT_PLACEHOLDER, String(port ?? '')),
     );
+
   const env = Object.entries(files.env).map(([name, value]) => [name, withPort(value)]);
   const line = [files.command, ...files.args.map(withPort)] as const;
   const [command, ...args] = files.keep ? withKeptPaths(files.keep, line) : line;
   const { NODE_OPTIONS: options, ...variables } = await ports.variables.of(record);
+
   return {
     instance: record.instance,
     command,
@@ -93,9 +96,9 @@ export async function processSpecOf(
       // A manifest can set PORT only to a socket path.
       ...(port !== null && { PORT: files.env['PORT'] ?? String(port) }),
       ...Object.fromEntries(
-        extraPorts.map(([name, one]) => [
+        extraPorts.map(([name, inner]) => [
           `PORT_${name.toUpperCase().replaceAll('-', '_')}`,
-          `${one}`,
+          `${inner}`,
         ]),
       ),
       MESH_APP: record.app,
@@ -112,7 +115,10 @@ export async function processSpecOf(
     ...(network && {
       network: {
         ...network,
-        inward: [...network.inward, ...extraPorts.map(([, one, outer]) => [outer, one] as const)],
+        inward: [
+          ...network.inward,
+          ...extraPorts.map(([, inner, outer]) => [outer, inner] as const),
+        ],
       },
     }),
     ...(files.confinement && { confinement: files.confinement }),

@@ -87,71 +87,84 @@ function followRoutes(
   let retry: TimerId;
   let read: Promise<unknown> = Promise.resolve();
   let isOver = false;
+
+  const publishApp = (
+    { app, hosts = [], intent, max, generation }: Plan,
+    own: readonly EdgeTarget[],
+  ): void => {
+    // Requests should not wait for an app that is stopped, scaled to 0, or unreachable from
+    // this proxy.
+    const isExpected = intent === 'run' && max > 0 && (own.length > 0 || !served.has(app));
+    const all = {
+      ...(settings.get(app)?.(served.get(app) ?? []) ?? UNREAD),
+      hosts,
+      generation,
+    };
+    const effective = isExpected ? all : { ...all, waitMs: 0 };
+
+    const closed = served.get(app)?.filter((endpoint) => !mayRouteTo(endpoint, all.gate));
+    const usable = own.filter(
+      (target) => !closed?.some(({ instance }) => instance === target.instance),
+    );
+
+    const text = JSON.stringify([usable, effective]);
+    if (published.get(app) === text) return;
+    try {
+      routes.publish(app, usable, effective);
+      published.set(app, text);
+      refused.delete(app);
+    } catch (error) {
+      if (codeOf(error) !== 'MESH_ERR_EDGE_APPS_LIMIT') throw error;
+      if (!refused.has(app)) warn?.(`routing ${app}`, error);
+      refused.add(app);
+    }
+  };
+
   const publish = (only?: string): void => {
     if (isOver) return;
     try {
       const byApp = Map.groupBy(targets, ({ app }) => app);
-      for (const { app, hosts = [], intent, max, generation } of plans) {
-        if (only !== undefined && app !== only) continue;
-        const own = byApp.get(app) ?? [];
-        // Requests should not wait for an app that is stopped, scaled to 0, or unreachable from
-        // this proxy.
-        const isExpected = intent === 'run' && max > 0 && (own.length > 0 || !served.has(app));
-        const all = {
-          ...(settings.get(app)?.(served.get(app) ?? []) ?? UNREAD),
-          hosts,
-          generation,
-        };
-        const effective = isExpected ? all : { ...all, waitMs: 0 };
-        const closed = served.get(app)?.filter((endpoint) => !mayRouteTo(endpoint, all.gate));
-        const usable = own.filter(
-          (target) => !closed?.some(({ instance }) => instance === target.instance),
-        );
-        const text = JSON.stringify([usable, effective]);
-        if (published.get(app) === text) continue;
-        try {
-          routes.publish(app, usable, effective);
-          published.set(app, text);
-          refused.delete(app);
-        } catch (error) {
-          if (codeOf(error) !== 'MESH_ERR_EDGE_APPS_LIMIT') throw error;
-          if (!refused.has(app)) warn?.(`routing ${app}`, error);
-          refused.add(app);
-        }
-      }
+      for (const plan of plans)
+        if (only === undefined || plan.app === only) publishApp(plan, byApp.get(plan.app) ?? []);
       notify({ type: 'routes.published', apps: plans.length, targets: targets.length });
     } catch (error) {
       notify({ type: 'routes.failed', ...causeOf(error) });
     }
   };
+
   /** This normally finishes long before the spore's first instance is up. */
   const readSettings = async (wanted: Plan): Promise<void> => {
     const { app, digest } = wanted;
-    const found = await settingsOf(wanted).catch((error: unknown) => {
+    const appSettings = await settingsOf(wanted).catch((error: unknown) => {
       if (!unreadable.has(app)) warn?.(`reading the manifest of ${digest} for the edge`, error);
       return undefined;
     });
     if (isOver || !plans.some((plan) => plan.app === app && plan.digest === digest)) return;
-    if (found === undefined) {
+
+    if (appSettings === undefined) {
       unreadable.add(app);
       retry ??= clock.setTimeout(readAgain, SETTINGS_RETRY_MS);
     } else unreadable.delete(app);
-    settings.set(app, found ?? settings.get(app) ?? (() => ({})));
+    settings.set(app, appSettings ?? settings.get(app) ?? (() => ({})));
     publish(app);
   };
+
   const readAgain = (): void => {
     retry = undefined;
     for (const plan of plans) if (unreadable.has(plan.app)) void readSettings(plan);
   };
+
   const stopPlans = fabric.watchPlans((next) => {
     const before = new Map(plans.map((plan) => [plan.app, plan.digest]));
     const removedApps = new Set(before.keys()).difference(new Set(next.map(({ app }) => app)));
+
     // Other proxy processes are updated one app at a time, so publish the app that gains a host
     // before the app that loses it.
-    const had = new Map(plans.map(({ app, hosts }) => [app, hosts?.length]));
-    const hasFewer = ({ app, hosts = [] }: Plan): number =>
-      Number(hosts.length < (had.get(app) ?? 0));
-    plans = next.toSorted((one, other) => hasFewer(one) - hasFewer(other));
+    const hostCounts = new Map(plans.map(({ app, hosts }) => [app, hosts?.length]));
+    const losesHosts = ({ app, hosts = [] }: Plan): number =>
+      Number(hosts.length < (hostCounts.get(app) ?? 0));
+    plans = next.toSorted((a, b) => losesHosts(a) - losesHosts(b));
+
     for (const app of removedApps) {
       settings.delete(app);
       published.delete(app);
@@ -159,15 +172,18 @@ function followRoutes(
       unreadable.delete(app);
       routes.publish(app, null);
     }
+
     publish();
     const changed = next.filter((plan) => before.get(plan.app) !== plan.digest);
     read = Promise.all(changed.map(readSettings));
   });
+
   const stopEndpoints = fabric.watchEndpoints((endpoints) => {
-    targets = endpoints.flatMap((one) => targetsOf(one, serverOf(one.node)));
+    targets = endpoints.flatMap((endpoint) => targetsOf(endpoint, serverOf(endpoint.node)));
     served = Map.groupBy(endpoints, ({ app }) => app);
     publish();
   });
+
   const stop = (): void => {
     isOver = true;
     clock.clearTimeout(retry);

@@ -242,6 +242,7 @@ export function createInstanceLogic(ports: WorkloadPorts) {
     ports.tree.send(pairPath(record), change);
     ports.onInstance?.(record, change);
   };
+
   const actors: Bindings = {
     awaitTurn: createTurns(ports, leaving),
     prepareFiles: fromPromise(async ({ input: { record }, signal }) => {
@@ -258,9 +259,11 @@ export function createInstanceLogic(ports: WorkloadPorts) {
       if (leaving.get(record.app) === record.instance) leaving.delete(record.app);
       return adoptProcess(ports, identities, record);
     }),
+
     watchProcess: createProcessWatch(ports),
     watchStart: createStartWatch(ports),
     watchHealth: createHealthWatch(ports),
+
     // Remove the endpoint first, so that nobody routes to an instance that is draining.
     drainRequests: fromPromise(async ({ input: { instance, deadlineMs }, signal }) => {
       await ports.fabric.switchEndpoints([], [instance]);
@@ -275,6 +278,7 @@ export function createInstanceLogic(ports: WorkloadPorts) {
       }),
     ),
   };
+
   return instanceMachine.provide({
     actors,
     actions: {

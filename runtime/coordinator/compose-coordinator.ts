@@ -224,6 +224,7 @@ export function composeWith(
 ): CoordinatorParts & Pick<CoordinatorFront, 'issue'> & { readonly flows: CoordinatorFlows } {
   const { clock = systemClock, random = systemRandom, logger } = options;
   const paths = coordinatorPaths(options.folder);
+
   const collateral = createCollateral({
     folder: paths.collateral,
     clock,
@@ -232,6 +233,7 @@ export function composeWith(
   const issuer = chooseIssuer(createProcessIssuer(key, coordinatorFacts(name), clock), () =>
     createHardwareIssuer(collateral),
   );
+
   const { supervision, path = COORDINATOR_ID } = host;
   const flows = new CoordinatorFlows(name, supervision, path);
   const identity = createTlsIdentity(clock.now());
@@ -263,6 +265,7 @@ export function composeWith(
     warn: (about, error) =>
       logger?.({ level: 'warn', message: `${name}: ${about}: ${String(error)}`, details: error }),
   };
+
   const view = createViewReader({
     name,
     ports,
@@ -273,6 +276,7 @@ export function composeWith(
     collateral: () => collateral.states(),
     startedAtMs: clock.now(),
   });
+
   const nodeKey = Buffer.from(key.publicKey).toString('hex');
   // The claims that the Coordinator's own evidence would prove.
   const claims = { ...coordinatorFacts(name), nodeKey, issuedAtMs: clock.now() };
@@ -294,6 +298,7 @@ export function composeWith(
     onRefused: (what, error) =>
       logger?.({ level: 'debug', message: `${name}: refused ${what}: ${String(error)}` }),
   });
+
   const open: typeof front.open = async () => {
     await host.beforeOpening?.(ports).catch((error: unknown) => {
       ports.warn('preparing the Coordinator', error);
@@ -307,6 +312,7 @@ export function composeWith(
   };
   const logic = createCoordinatorFrontLogic({ ...ports, front: { open }, register });
   const spec = coordinatorTree(ports, path.split('/').at(-1), [coordinatorFrontChildSpec(logic)]);
+
   const close = async (): Promise<void> => {
     await front.close();
     await history.close();

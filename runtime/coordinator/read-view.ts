@@ -57,30 +57,35 @@ export function createViewReader(sources: ViewSources): () => Promise<Coordinato
   const { cell, clock } = sources.ports;
   const seenAt = new Map<string, string>();
   const timeOf = (atMs: number): string => new Date(atMs).toISOString();
+
   cell.onStatus(({ held: current }) => {
     if (current === null || seenAt.has(current.transition) || seenAt.size >= SEEN_MAX) return;
     // A manifest that already existed at startup has no known time.
     const isFirst = seenAt.size === 0 && current.generation > 1;
     seenAt.set(current.transition, isFirst ? '' : timeOf(clock.now()));
   });
+
   const contextOf = <Context>(id: string): Context | undefined =>
     (
       sources.supervision.snapshotOf(`${sources.path}/${id}`) as
         | { readonly context?: Context }
         | undefined
     )?.context;
+
   return async () => {
     const { status: state } = cell.published;
     const { current } = cell;
     const front = contextOf<FrontContext>(FRONT_ID);
     const recovery = contextOf<{ failure: RecoveryReason | null }>(RECOVERY_ID);
     const guard = contextOf<StateguardContext>(STATEGUARD_ID);
+
     const failure = recovery?.failure ?? null;
     const isBehind = state === 'recovering' || state === 'stale';
     const detail = state === 'storeUnavailable' ? guard?.failure : isBehind ? failure?.message : '';
     const served = state === 'recovering' ? guard?.served : null;
     const authority = current && authorityOf(current, clock.now());
     const lost = served ? `Generation ${served.generation} was served before the restart.` : '';
+
     return {
       name: sources.name,
       address: front && front.port > 0 ? { host: front.host, port: front.port } : null,

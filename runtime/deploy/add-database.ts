@@ -110,19 +110,21 @@ async function add(
   hasExplicitImage: boolean,
 ) {
   const { preset, app, name, variable, image } = wanted;
-  const namesOf = async (one: string): Promise<string[]> => {
-    const { env, secrets } = await mesh.settings(one);
+  const variableNames = async (owner: string): Promise<string[]> => {
+    const { env, secrets } = await mesh.settings(owner);
     return [...Object.keys(env), ...secrets];
   };
+
   const repo = await createRepo(homePaths(mesh.home).repo, context.pool);
   const apps = await mesh.apps();
-  const status = apps.find((one) => one.app === name);
-  const own = await mesh.settings(name);
+  const status = apps.find((candidate) => candidate.app === name);
+  const settings = await mesh.settings(name);
   const isManaged =
-    own.secrets.includes(preset.passwords[0]) &&
-    Object.entries(preset.env ?? {}).every(([key, value]) => own.env[key] === value);
-  const hasUrl = (await namesOf(app)).includes(variable);
+    settings.secrets.includes(preset.passwords[0]) &&
+    Object.entries(preset.env ?? {}).every(([key, value]) => settings.env[key] === value);
+  const hasUrl = (await variableNames(app)).includes(variable);
   const hasData = status !== undefined || (await mesh.describeData(name)).entries.length > 0;
+
   if (status !== undefined && !isManaged)
     throw conflict(`${name} is a different app`, 'Choose another name with --name.');
   if (hasData && !isManaged)
@@ -135,6 +137,7 @@ async function add(
       `${app} already has ${variable}`,
       `Choose another secret with --variable, or remove it: mesh env rm ${app} ${variable}`,
     );
+
   // Another server may have the package.
   const running = status && (await repo.manifest(status.plan.digest).catch(() => undefined));
   const source = running?.image?.source;
@@ -143,6 +146,7 @@ async function add(
       `${name} already runs ${source}`,
       `To update it, run: mesh run ${name} ${image}. For a version that cannot read its data, add a second database with --name and --variable.`,
     );
+
   const digest =
     status?.plan.digest ??
     (await publishSource(context, { app: name, path: image, image: preset.settings }));
@@ -151,13 +155,15 @@ async function add(
       `${image} declares no volume`,
       'Use an image that is based on the official one.',
     );
+
   const origin = originToRecord();
   const secrets = Object.fromEntries(
-    (hasData ? [] : preset.passwords).map((one) => [
-      one,
+    (hasData ? [] : preset.passwords).map((secretName) => [
+      secretName,
       randomBytes(PASSWORD_BYTES).toString('hex'),
     ]),
   );
+
   try {
     context.signal?.throwIfAborted();
     if (!hasData) await mesh.configure({ app: name, env: { ...preset.env }, secrets, origin });
@@ -166,6 +172,7 @@ async function add(
       await waitForDeployment(mesh, plan, wanted);
     } else if (status.state === 'deploying') await waitForDeployment(mesh, status.plan, wanted);
     if (hasUrl) return status?.plan.intent !== 'run';
+
     const password = secrets[preset.passwords[0]] ?? (await passwordOf(mesh, wanted));
     const url = preset.urlOf(encodeURIComponent(password), `{address:${name}}`);
     const restart = await mesh.configure({ app, secrets: { [variable]: url }, origin });
@@ -176,13 +183,14 @@ async function add(
     let isRemoved = false;
     try {
       // While the app has the URL, it may already have written to the database.
-      if (!hasData && !(await namesOf(app)).includes(variable)) {
+      if (!hasData && !(await variableNames(app)).includes(variable)) {
         await remove(mesh, wanted);
         isRemoved = true;
       }
     } catch (cause) {
       warn(context, `${name} was not removed again: ${asCoded(cause).message}`);
     }
+
     const code = codeOf(error);
     // These errors say that the deployment continues.
     if (isRemoved && (code === 'MESH_ERR_CLI_DETACHED' || code === 'MESH_ERR_CLI_TIMED_OUT'))

@@ -191,6 +191,7 @@ export async function replaceAppData<Result>(
   const { fill } = options;
   const isNew = typeof fill !== 'string';
   const id = isNew ? randomBytes(8).toString('hex') : fill;
+
   const before = await control.describeData(app).catch((error: unknown) => {
     // A server with an earlier release lacks the route. It neither lists replaced data nor deletes it.
     if (!/^MESH_ERR_(?:CONTROL_UNKNOWN_ROUTE|MACHINE_REFUSED)$/.test(codeOf(error) ?? ''))
@@ -198,12 +199,15 @@ export async function replaceAppData<Result>(
   });
   const servers = await control.machines();
   const wasLost =
-    servers.length > 0 && !servers.some(({ data }) => data.some((one) => one.app === name));
+    servers.length > 0 && !servers.some(({ data }) => data.some((volume) => volume.app === name));
+
   const folder = join(paths.data, `.import-${id}`);
-  const take = (step: ImportStep['step']): Promise<void> => control.importData({ app, id, step });
+  const runStep = (step: ImportStep['step']): Promise<void> =>
+    control.importData({ app, id, step });
   const current = before?.entries ?? [];
   const running = appsToRestart(users);
   let isStopped = false;
+
   renewDataFolder(paths);
   try {
     if (isNew) {
@@ -211,13 +215,14 @@ export async function replaceAppData<Result>(
       const manifest = await runningManifest(control, control.home, app);
       const volumes = manifest ? (manifest.image?.volumes ?? []) : volumesAmong(current);
       const placed = listing && (await placeVolume(folder, listing, { ...options, app, volumes }));
-      const known = placed ? [volumeFolder(placed.volume)] : current;
-      if (options.isChecked) await checkImport(folder, { app, current: known }, options);
+      const expected = placed ? [volumeFolder(placed.volume)] : current;
+      if (options.isChecked) await checkImport(folder, { app, current: expected }, options);
       if (options.isChecked && users.length === 0)
         warn(
           options,
           `No app named ${app} is deployed yet. An image must be deployed before its import.`,
         );
+
       if (placed && volumesAmong(current).some((path) => path !== placed.volume)) {
         // The other volumes must not change after they are copied.
         isStopped = true;
@@ -227,7 +232,7 @@ export async function replaceAppData<Result>(
           break;
         }
       } else if (placed) await completeData(folder, placed.rows);
-      await take('stage');
+      await runStep('stage');
     }
     await waitUntilStopped(control, users);
   } catch (error) {
@@ -235,8 +240,9 @@ export async function replaceAppData<Result>(
     if (isStopped) await restartAll(control, running);
     throw error;
   }
+
   // After the swap, `folder` holds the old data, so no failure may remove it.
-  await take('swap');
+  await runStep('swap');
   let result: Result | undefined;
   try {
     if (running.length > 0) result = await options.follow(await restartAll(control, running));
@@ -247,12 +253,13 @@ export async function replaceAppData<Result>(
       throw error;
     }
     await waitUntilStopped(control, users);
-    await take('swap');
-    if (isNew) await take('drop');
+    await runStep('swap');
+    if (isNew) await runStep('drop');
     await restartAll(control, running);
     note(options, `Restored the previous data of ${app}.`);
     throw error;
   }
+
   noteStopped(options, users);
   if (before === undefined)
     note(options, `The replaced data is in ${folder} on the volume's server until you delete it.`);

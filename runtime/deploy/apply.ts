@@ -11,6 +11,7 @@ import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import { recordDependencies } from '../workload/dependencies.fs.ts';
 import { earlierRelease } from '../workload/earlier-release.fs.ts';
+import type { AppStatus } from '../workload/mesh-status.ts';
 import { APPS_FILE, parseProject, readText, type Project } from './apps-file.ts';
 import { addressTimes, addressTimesOfMesh, stepsWithDependencies } from './dependencies.ts';
 import { deployCall } from './deploy-call.ts';
@@ -63,10 +64,11 @@ export function applyProject(
   const { file = APPS_FILE, dryRun = false, onProgress, signal, timeoutMs } = options;
   return deployCall(control, options, async (context) => {
     const text = options.text ?? (await readText(file));
-    const read = await withSecrets(parseProject(text, file), file);
+    const parsed = await withSecrets(parseProject(text, file), file);
     const mesh = await control.info();
-    const written = renameApps(read, await namesInMesh(control, read, options.adopt));
+    const written = renameApps(parsed, await namesInMesh(control, parsed, options.adopt));
     const origin = dryRun ? {} : originToRecord(options.origin ?? (await originOf(dirname(file))));
+
     const previewed = await manifestsOf(context.home, previews);
     const project = await publishProject(
       written,
@@ -81,11 +83,14 @@ export function applyProject(
       },
       options.pull ? undefined : (app) => runningImage(control, context.home, app),
     );
+
     const statuses = await control.apps();
     const before = await readState(control, context, statuses, project, previewed);
     const { services, server } = homePaths(context.home);
-    const own = addressTimes(services);
-    const assignedAtMs = existsSync(server) ? addressTimesOfMesh(own, statuses, before) : own;
+    const localTimes = addressTimes(services);
+    const assignedAtMs = existsSync(server)
+      ? addressTimesOfMesh(localTimes, statuses, before)
+      : localTimes;
     const earlier = earlierRelease(context.home, (subject, error) =>
       warn(context, `Error while ${subject}: ${asCoded(error).message}`),
     );
@@ -96,10 +101,12 @@ export function applyProject(
       assignedAtMs,
       earlier,
     );
-    for (const one of warnings) warn(context, one);
+
+    for (const warning of warnings) warn(context, warning);
     reportReferences(context, project);
     await reportDrift(control, context, project);
     await reportUnusedSecrets(control, context, project, before);
+
     const apps = steps.map(({ app, changes }) => ({ app, changes }));
     const others = [...before.plans.values()]
       .filter(({ app, ties }) => !project.has(app) && ties?.partOf === undefined)
@@ -107,20 +114,9 @@ export function applyProject(
     onProgress?.({ type: 'project.planned', apps, others });
     if (others.length > 0)
       note(context, `Not in the file, so left unchanged: ${others.join(', ')}.`);
-    for (const { app, plan, state, why } of statuses) {
-      if (!project.has(plan.ties?.partOf ?? app)) continue;
-      // While an app is deploying, the version to roll back to is not yet known.
-      if (state === 'deploying' && !dryRun)
-        throw deployError(
-          'MESH_ERR_CLI_PROJECT_FAILED',
-          `${app} is being deployed. Nothing was changed.`,
-          {
-            hint: `Apply again when the deployment has finished. To check: mesh status ${app}`,
-          },
-        );
-      if (state === 'degraded' || state === 'crash_looping')
-        note(context, `${app} is not healthy: ${why}`);
-    }
+
+    checkAppStates(context, project, statuses, dryRun);
+
     signal?.throwIfAborted();
     const changed = steps.filter(({ changes }) => changes.length > 0);
     if (dryRun) return { apps, others, applied: false };
@@ -130,6 +126,29 @@ export function applyProject(
     );
     return { apps, others, applied: true };
   });
+}
+
+/** Refuses a project with an app that is being deployed, and notes its unhealthy apps. */
+function checkAppStates(
+  context: WaitOptions,
+  project: Project,
+  statuses: readonly AppStatus[],
+  dryRun: boolean,
+): void {
+  for (const { app, plan, state, why } of statuses) {
+    if (!project.has(plan.ties?.partOf ?? app)) continue;
+    // While an app is deploying, the version to roll back to is not yet known.
+    if (state === 'deploying' && !dryRun)
+      throw deployError(
+        'MESH_ERR_CLI_PROJECT_FAILED',
+        `${app} is being deployed. Nothing was changed.`,
+        {
+          hint: `Apply again when the deployment has finished. To check: mesh status ${app}`,
+        },
+      );
+    if (state === 'degraded' || state === 'crash_looping')
+      note(context, `${app} is not healthy: ${why}`);
+  }
 }
 
 /** Compose and Kamal would replace these. Some apps expand them, so they are not refused. */

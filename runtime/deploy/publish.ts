@@ -90,43 +90,50 @@ export async function packSource(
       options.image,
     );
   }
+
   const { pool, signal } = context;
   const fullPath = resolve(options.path);
   const isFolder = statSync(fullPath).isDirectory();
   const own = isFolder ? fullPath : dirname(fullPath);
-  const found = options.start ?? startOf(fullPath, isFolder, options);
-  options.onOwnPath?.(found.manifest.runtime?.env?.['PATH']);
-  const started = options.findPrograms?.(own, found) ?? withPath(found, options.programs);
-  const isSite = found.manifest.runtime?.args?.includes(SITE_PLACEHOLDER) === true;
-  const shared = isFolder && !isSite && !options.manifest ? workspaceRoot(fullPath) : undefined;
-  const folder = shared ?? own;
-  const placed = (one: FoundStart): SporeManifestSource =>
-    shared ? startedIn(relative(shared, own), one.manifest) : one.manifest;
+  const detected = options.start ?? startOf(fullPath, isFolder, options);
+  options.onOwnPath?.(detected.manifest.runtime?.env?.['PATH']);
+  const started = options.findPrograms?.(own, detected) ?? withPath(detected, options.programs);
+
+  const isSite = detected.manifest.runtime?.args?.includes(SITE_PLACEHOLDER) === true;
+  const workspace = isFolder && !isSite && !options.manifest ? workspaceRoot(fullPath) : undefined;
+  const folder = workspace ?? own;
+  const placed = (start: FoundStart): SporeManifestSource =>
+    workspace ? startedIn(relative(workspace, own), start.manifest) : start.manifest;
   // A missing program for another Procfile process is only reported if that process starts.
-  const processes = mapProcesses(found, (one) =>
-    placed(options.findPrograms ? withLikelyPrograms(own, one) : withPath(one, options.programs)),
+  const processes = mapProcesses(detected, (start) =>
+    placed(
+      options.findPrograms ? withLikelyPrograms(own, start) : withPath(start, options.programs),
+    ),
   );
   const manifest = { ...placed(started), ...processes };
+
   const named = [...filesNamedBy(started.manifest, own), ...(started.needed ?? [])].map((path) =>
     relative(folder, join(own, path)),
   );
-  const wanted = { only: found.only, needed: named, onMany: () => startThreads(pool) };
+  const wanted = { only: detected.only, needed: named, onMany: () => startThreads(pool) };
   const listing = isFolder
     ? scanFolder(folder, { ...wanted, committed: options.committed })
     : undefined;
   const files = listing?.files ?? [fileAt(folder, basename(fullPath))];
   const paths = files.map(({ path }) => path);
   checkNativePackages({ app: options.app, root: folder, own, paths, arch: options.arch });
+
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
   if (isFolder) noteDotEnv(context, options);
-  const scope = shared === undefined ? '' : ` of all workspaces in ${shared}`;
+  const scope = workspace === undefined ? '' : ` of all workspaces in ${workspace}`;
   const amount = `${counted(files.length, 'file')}${scope}, ${byteCount(bytes)}`;
-  const leftOut = listing ? formatExcluded(listing, found.only) : '';
+  const leftOut = listing ? formatExcluded(listing, detected.only) : '';
   note(context, `Found ${started.from}; packing ${amount}.${leftOut}`);
   for (const message of started.notes ?? []) warn(context, message);
   if (listing) warnOfUnfetched(context, folder, listing);
   if (options.mesh && manifest.nutrients?.processes !== undefined)
     noteLimit(context, options.mesh, 'processes');
+
   const newestMs = files.reduce((ms, { mtimeMs }) => Math.max(ms, mtimeMs), 0);
   const { createdAt = `${new Date(newestMs).toISOString().slice(0, 19)}Z` } = options;
   const { path } = options;
@@ -136,8 +143,8 @@ export async function packSource(
     const { outPath = sporeNameOf(manifest), unpackTo } = options;
     const key = await options.key;
     const unpack = unpackTo === undefined ? {} : { unpackTo };
-    const what = { folder, files, manifest, key, outPath, createdAt, onProgress, ...unpack };
-    return await packFolder(pool, { ...what, ...(signal && { signal }) });
+    const packing = { folder, files, manifest, key, outPath, createdAt, onProgress, ...unpack };
+    return await packFolder(pool, { ...packing, ...(signal && { signal }) });
   } finally {
     context.onProgress?.({ type: 'packing.ended', path });
   }

@@ -91,6 +91,7 @@ function sourceOf(file: string, app: string, project: Project): Source {
     : typedPath(entry.source, dirname(file));
   const fields = Object.entries(entry).filter(([key]) => MANIFEST_FIELDS.includes(key));
   const { command, entrypoint, user, volumes, files, links, once } = entry;
+
   if (isImageSource(path)) {
     if (entry.process !== undefined) throw sourceError('an image has no Procfile processes');
     const local = Object.entries(files ?? {}).map(([to, from]) => [
@@ -112,38 +113,45 @@ function sourceOf(file: string, app: string, project: Project): Source {
       image: { ...settings, manifest: { ...Object.fromEntries(fields), ...(once && { once }) } },
     };
   }
+
   const [imageField] =
     Object.entries({ entrypoint, user, volumes, files, links, once }).find(
-      ([, one]) => one !== undefined,
+      ([, value]) => value !== undefined,
     ) ?? [];
   if (imageField !== undefined) throw sourceError(`${imageField} needs an image as the source`);
   if (Array.isArray(command))
     throw sourceError('a command must be a string, unless the source is an image');
+
   const isStored = isDigest(entry.source);
   if (!isStored && !existsSync(path)) throw sourceError(`its source ${path} does not exist`);
   const isFolder = !isStored && statSync(path).isDirectory();
   if (!isFolder && (entry.command ?? entry.process) !== undefined)
     throw sourceError('a command or a process needs a folder as the source');
+
   const fileStart =
     !isStored && !isFolder && isSource(path) ? findStartOfFile(path, app) : undefined;
-  const sharing = [...project].filter(([, one]) => typedPath(one.source, dirname(file)) === path);
+  const sharing = [...project].filter(
+    ([, other]) => typedPath(other.source, dirname(file)) === path,
+  );
   const otherProcesses = sharing.flatMap(([, { process }]) => process ?? []);
-  const found = isFolder ? startOfFolder(path, app, entry, otherProcesses) : fileStart;
-  if (found === undefined) {
+  const start = isFolder ? startOfFolder(path, app, entry, otherProcesses) : fileStart;
+  if (start === undefined) {
     if (fields.length === 0) return { app, path, start: undefined };
     throw sourceError(
       `${fields.map(([key]) => key).join(', ')} cannot be set for a prebuilt package, because its manifest is signed`,
     );
   }
-  const manifest = patched(found.manifest, { ...Object.fromEntries(fields), name: app });
+
+  const manifest = patched(start.manifest, { ...Object.fromEntries(fields), name: app });
   try {
     parseManifestSource(manifest, 'folder');
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     throw sourceError(error.message.replaceAll(/^Invalid manifest: |\.$/g, ''));
   }
-  const notes = [...(found.notes ?? []), ...(isFolder ? unusedLines(path, app, sharing) : [])];
-  return { app, path, start: { ...found, manifest, ...(notes.length > 0 && { notes }) } };
+
+  const notes = [...(start.notes ?? []), ...(isFolder ? unusedLines(path, app, sharing) : [])];
+  return { app, path, start: { ...start, manifest, ...(notes.length > 0 && { notes }) } };
 }
 
 /** Names the Procfile lines that no app of a folder runs. Only the folder's first app reports them. */

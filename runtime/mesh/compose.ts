@@ -220,13 +220,16 @@ async function createPorts(
   const { clock = systemClock, random = systemRandom, rootApps = [], visibleDirs = [] } = options;
   const { allowedHosts = [], coordinator: link, logger, builtInCoordinator = false } = options;
   const warn = warnOf(options);
+
   // A crash of the pool restarts the proxy, and does not help while an install replaces the threads' files.
   const { pool, threads } = createSupervisedWorkerPool({ clock, replacesBrokenThreads: true });
   stack.defer(() => pool.close());
+
   const trust = createTrustStore(paths.trust);
   const ownRepo = await createRepo(paths.repo, pool, { trust });
   const repo = servers?.share(ownRepo) ?? ownRepo;
   const manifests = storedManifests(paths.repo, repo);
+
   const isUnreachable = servers?.links.isUnreachable ?? (() => false);
   const routes = new RoutingTable({ allowedHosts, clock, isUnreachable });
   const fabric = createFabric({
@@ -243,12 +246,14 @@ async function createPorts(
   const server = servers?.identity.settings.name;
   if (server !== undefined)
     stack.defer(fabric.watchDrained((drained) => routes.setDrained(drained.includes(server))));
+
   const builtIn = builtInCoordinator
     ? { share: servers?.syncRoots.bind(servers), fabric, tree }
     : undefined;
   const basics = { paths, repo, clock, random, warn, logger, machine: server };
   const identities = await identitiesOf({ ...basics, tree, link, own: coordinator, builtIn });
   stack.defer(() => identities?.builtIn?.close());
+
   const secrets = createSecrets(paths.secrets);
   const picker = createPortPicker({ clock, random });
   const tls = identities?.addressTls(fabric);
@@ -263,17 +268,19 @@ async function createPorts(
     predecessorDrained: options.predecessorDrained,
     directServices: options.directServices ?? null,
   });
+
   const instanceEvents = new InstanceEvents();
   const homeId = homeIdOf(paths.home);
   const secretFiles = createSecretFiles(paths, homeId);
-  const ofFiles = { paths, homeId, secretFiles, repo, trust, pool, rootApps, visibleDirs };
+  const fileOptions = { paths, homeId, secretFiles, repo, trust, pool, rootApps, visibleDirs };
   const onDisk = createSporeFiles({
-    ...ofFiles,
+    ...fileOptions,
     portOf: (app, instance) => services.portOf(app, instance),
     tiesOf: (...of) => fabric.ties(...of),
   });
   const files = stack.use(deferrable(onDisk));
   const earlier = earlierRelease(paths.home, warn);
+
   const ports: WorkloadPorts = {
     tree,
     fabric,
@@ -321,8 +328,9 @@ async function createPorts(
     onInstance: (record, event) => instanceEvents.note(record, event, clock.now()),
     onRuntimeDeath: options.onRuntimeDeath ?? 'keep',
   };
+
   const adapters = { files, secrets, services, instanceEvents, pool, trust, repo, routes, earlier };
-  return { ports, kept: adapters, threads, identities, manifests };
+  return { ports, adapters, threads, identities, manifests };
 }
 
 /**
@@ -416,6 +424,7 @@ export async function composeMesh(
   await recordEarlierRelease(paths, lastRelease(paths.home), options.clock ?? systemClock);
   const https = httpsOf(options, paths);
   const { fill, supervision, tree } = createTreeReference();
+
   const servers = await findServers({ ...options, paths, warn: warnOf(options) });
   stack.defer(async () => {
     await servers?.close(stack.reason === 'stop' || stack.reason === 'failed');
@@ -423,9 +432,10 @@ export async function composeMesh(
   });
   const coordinator = await ownCoordinatorOf(options, supervision);
   stack.defer(() => coordinator?.close());
+
   const {
     ports: unguarded,
-    kept: adapters,
+    adapters,
     threads,
     identities,
     manifests,
@@ -433,18 +443,21 @@ export async function composeMesh(
   const guardedFiles = stack.use(new Guard(unguarded.files, (): MeshParts => parts));
   const ports = { ...unguarded, files: guardedFiles.port };
   const { routes, services, earlier } = adapters;
+
   // Publish before the edge listens, so that no request is told that the host is unknown.
   if (options.edge?.pageHost !== undefined) publishDashboard(routes, options.edge.pageHost);
   const { fabric, clock, random } = ports;
   await servers?.contact();
+
   const flows = new DeploymentFlows(ports, paths.repo);
   const recorded = flows.agentPorts(ports);
   const agents = agentsOf(servers, options);
   const capacity = options.nodeCapacity ?? { cpuMilli: 0, memoryMb: 0 };
   const instanceLogic = createInstanceLogic(recorded);
-  const { ports: ofAgents, withdraw } = withdrawable(
+  const { ports: agentPorts, withdraw } = withdrawable(
     servers?.fence(recorded, manifests) ?? recorded,
   );
+
   const edgeParts = { ports, routes, services, identities, manifests, paths, servers, https };
   const { edgeLogic, ...edgeOfMesh } = composeEdge(
     { ...edgeParts, earlier, settings: options.edge ?? {}, onRoutes: flows.onRoutes },
@@ -453,6 +466,7 @@ export async function composeMesh(
   );
   const onDemand = flows.onDemand(clock, edgeOfMesh.accessLog);
   stack.defer(() => onDemand[Symbol.dispose]());
+
   const children = {
     pool: workerPoolSpec(threads),
     coordinator: (coordinator ?? identities?.builtIn)?.spec,
@@ -460,7 +474,7 @@ export async function composeMesh(
     ...(identities && { edgeCertificate: identities.edge }),
     agents: agents.map((name) => ({
       name,
-      agent: agentChildSpec(createAgentLogic(ofAgents, name, instanceLogic), {
+      agent: agentChildSpec(createAgentLogic(agentPorts, name, instanceLogic), {
         node: name,
         ...capacity,
       }),
@@ -468,6 +482,7 @@ export async function composeMesh(
     rollouts: rolloutsSpec(createRolloutLogic({ fabric })),
     controller: deploymentControllerChildSpec(createDeploymentController(ports)),
   };
+
   const journal = stack.adopt(journalOf(paths, ports), (opened) => opened.close());
   const treeOptions: TreeOptions = {
     journal,
@@ -479,6 +494,7 @@ export async function composeMesh(
     attribute: nodeAttribution,
     ...(options.logger === undefined ? {} : { logger: options.logger }),
   };
+
   let describe: () => TreeNode = () => tree().describe();
   const parts: MeshParts = {
     paths,
@@ -510,6 +526,7 @@ export async function composeMesh(
     pageHost: options.edge?.pageHost,
     ...edgeOfMesh,
   };
+
   return {
     parts,
     buildTree: (background) => {

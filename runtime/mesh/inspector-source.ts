@@ -39,11 +39,13 @@ export function inspectorSource(
     since === undefined
       ? mesh()
       : limitedControl(mesh(), activeUser(await readUsers(paths.home), { name, since }));
+
   return {
     info: () => mesh().info(),
     apps: () => mesh().apps(),
     watchApps: () => watchApps(parts),
     status: (app) => mesh().status(app),
+
     rollback: async (app, generation, by, since) =>
       (await controlFor(by, since)).rollback(app, generation, false, originOf(by)),
     restart: async (app, by, since) => (await controlFor(by, since)).restart(app, originOf(by)),
@@ -52,16 +54,18 @@ export function inspectorSource(
       return (await controlFor(by, since)).scale({ ...request, ...(origin && { origin }) });
     },
     stopApp: async (app, by, since) => (await controlFor(by, since)).stopApp(app, originOf(by)),
+
     actors: (app, query) =>
       mesh().actors({ app, method: 'order' in query ? 'order' : 'page', args: [query] }),
     settings: (app) => mesh().settings(app),
     manifest: async (digest) => {
-      const found = manifests.get(digest) ?? (await manifestOf(parts, digest));
-      if (found) manifests.set(digest, found);
+      const manifest = manifests.get(digest) ?? (await manifestOf(parts, digest));
+      if (manifest) manifests.set(digest, manifest);
       for (const oldest of manifests.keys())
         if (manifests.size > MANIFESTS_MAX) manifests.delete(oldest);
-      return found;
+      return manifest;
     },
+
     jobLine: async (app) => {
       const job = await mesh()
         .job(app)
@@ -84,6 +88,7 @@ export function inspectorSource(
       finish().catch((error: unknown) => ports.warn(`running the job ${app}`, error));
       return first.done === true ? '' : first.value.instance;
     },
+
     machines: () => Promise.all(Object.values(MACHINES).map(({ load }) => load())),
     events: (app) => measurements.eventsOf(app),
     openLog: (app) => {
@@ -93,6 +98,7 @@ export function inspectorSource(
         (error) => ports.warn(`reading the logs of ${app}`, error),
       );
     },
+
     problems: async () => incidentLines(await mesh().notices()),
     serverList: () => membersOf(parts),
     usage: () => measurements.all(),

@@ -150,6 +150,7 @@ export class DeploymentFlows {
           return prepared;
         },
       },
+
       health: {
         probe: async (request, signal) => {
           const probed = this.#probed.get(request.port);
@@ -167,10 +168,13 @@ export class DeploymentFlows {
           return result;
         },
       },
+
       processes: {
         ...processes,
         signal: (process, name) => {
-          const record = this.#instances.values().find((one) => one.process?.pid === process.pid);
+          const record = this.#instances
+            .values()
+            .find((instance) => instance.process?.pid === process.pid);
           if (record && !this.#isReaping(record))
             this.#ofInstance(record, 'agent', 'service', {
               name,
@@ -180,6 +184,7 @@ export class DeploymentFlows {
           return processes.signal(process, name);
         },
       },
+
       requests: {
         ...requests,
         drain: (instance, options) => {
@@ -189,6 +194,7 @@ export class DeploymentFlows {
           return requests.drain(instance, options);
         },
       },
+
       onInstance: (record, change) => {
         this.#onInstance(record, change);
         ports.onInstance?.(record, change);

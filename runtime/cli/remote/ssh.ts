@@ -278,6 +278,7 @@ export async function startSsh(
   );
   // Without this log level, ssh prints "Connection closed" after every command.
   const terminal = isTerminal === true ? ['-t', '-o', 'LogLevel=ERROR'] : ['-T'];
+
   const shared = await sharedConnection();
   const { ssh, args, env } = sshLine(host, [...shared, ...terminal, ...options, ...overrides]);
   if (command !== null && skipsGreeting === true) args.push(withMark(command));
@@ -288,6 +289,7 @@ export async function startSsh(
         : command,
     );
   const child = spawn(ssh, args, { stdio: [...stdio, 'pipe'] as StdioOptions, env });
+
   let stderrTail = '';
   let isBuffering = buffersStderr === true;
   // This includes the remote command's stderr, unless it has a terminal.
@@ -299,17 +301,20 @@ export async function startSsh(
     if (isBuffering) process.stderr.write(Buffer.from(stderrTail, 'latin1'));
     isBuffering = false;
   };
+
   const ended = (async () => {
     const [status, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
     // A persistent control connection may hold stderr open, so limit the wait.
     if (child.stderr?.readableEnded === false)
       await withTimeout(systemClock, STDERR_WAIT_MS, once(child.stderr, 'end'));
     child.stderr?.destroy();
+
     const isAppExitCode = PASSES_EXIT_CODE.test(command ?? '');
     if (status === SSH_FAILED && !(isAppExitCode && (await isStillConnected(host, stderrTail)))) {
       flushStderr();
       throw connectionError(host, stderrTail);
     }
+
     // csh exits with 1 instead of 127.
     const isMissing =
       status === NOT_FOUND || (status === 1 && /^mesh: Command not found/m.test(stderrTail));
@@ -318,6 +323,7 @@ export async function startSsh(
     else if (isMissing && command?.startsWith('mesh ') === true) throw missingError(host);
     return status ?? 128 + (signal === 'SIGINT' ? 2 : 15);
   })();
+
   // Callers see the rejection when they await `ended`.
   ended.catch(() => undefined);
   return { child, ended, flushStderr };

@@ -38,15 +38,15 @@ export async function inspectRemote(host: string, line: CommandLine): Promise<Ex
     flushStderr();
     return status as ExitCode;
   }
+
   const { url, statelyUrl, machines: servers } = links as InspectLinks;
-  const urls = [url, ...(statelyUrl ? [statelyUrl] : []), ...(servers ?? []).map((one) => one.url)];
-  const ports = new Map<string, string>();
-  for (const { port } of urls.map((one) => new URL(one))) {
-    if (ports.has(port)) continue;
-    let free = await freePort(Number(port));
-    while ([...ports.values()].includes(String(free))) free = await freePort(free + 1);
-    ports.set(port, String(free));
-  }
+  const urls = [
+    url,
+    ...(statelyUrl ? [statelyUrl] : []),
+    ...(servers ?? []).map((server) => server.url),
+  ];
+  const ports = await chooseLocalPorts(urls);
+
   const toLocalUrl = (remote: string): string => {
     const address = new URL(remote);
     address.port = ports.get(address.port) ?? '';
@@ -56,6 +56,7 @@ export async function inspectRemote(host: string, line: CommandLine): Promise<Ex
     '-L',
     `127.0.0.1:${port}:127.0.0.1:${remote}`,
   ]);
+
   // Keep the names short, because a socket path has a length limit.
   using folder = mkdtempDisposableSync(`${tmpdir()}/mesh-`);
   const socket = `${folder.path}/ssh`;
@@ -66,15 +67,19 @@ export async function inspectRemote(host: string, line: CommandLine): Promise<Ex
     options: ['-N', '-M', '-S', socket, '-o', 'ControlPersist=no'],
   });
   signals.signal.addEventListener('abort', () => tunnel.child.kill(), { once: true });
+
   try {
-    const isOpen = await Promise.race([forward(host, tunnel, socket, forwards), tunnel.ended]);
-    if (typeof isOpen === 'number' && !signals.signal.aborted)
+    const earlyExit = await Promise.race([forward(host, tunnel, socket, forwards), tunnel.ended]);
+    if (typeof earlyExit === 'number' && !signals.signal.aborted)
       throw cliError('MESH_ERR_CLI_HOST', `The tunnel to ${host} closed immediately.`);
+
     const data = {
       ...links,
       url: toLocalUrl(url),
       ...(statelyUrl && { statelyUrl: toLocalUrl(statelyUrl) }),
-      ...(servers && { machines: servers.map((one) => ({ ...one, url: toLocalUrl(one.url) })) }),
+      ...(servers && {
+        machines: servers.map((server) => ({ ...server, url: toLocalUrl(server.url) })),
+      }),
     };
     out.data(data, ({ url, statelyUrl }) => (statelyUrl ? `${url}\n${statelyUrl}` : url));
     const isShown = openBrowser(data.url);
@@ -82,6 +87,7 @@ export async function inspectRemote(host: string, line: CommandLine): Promise<Ex
       `${isShown ? 'Opening the link in your browser' : 'Open this link in a browser on this computer'}. It works once. ` +
         `Press Ctrl-C to close the tunnel to ${host}.`,
     );
+
     const status = await tunnel.ended.catch((error: unknown) => {
       if (signals.signal.aborted) return EXIT.ok;
       throw error;
@@ -92,6 +98,18 @@ export async function inspectRemote(host: string, line: CommandLine): Promise<Ex
     tunnel.child.kill();
     signals.release();
   }
+}
+
+/** Maps the port of each URL to a different free port on this computer. */
+async function chooseLocalPorts(urls: readonly string[]): Promise<Map<string, string>> {
+  const ports = new Map<string, string>();
+  for (const { port } of urls.map((link) => new URL(link))) {
+    if (ports.has(port)) continue;
+    let free = await freePort(Number(port));
+    while ([...ports.values()].includes(String(free))) free = await freePort(free + 1);
+    ports.set(port, String(free));
+  }
+  return ports;
 }
 
 /** Waits for the login, which may prompt for a password, and then opens the local ports. */

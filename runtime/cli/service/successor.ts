@@ -212,7 +212,9 @@ export async function startSuccessor(
   const serverSockets = ownListenersAt([serverSocketAddress() ?? []].flat());
   const serviceSockets = ownListenersAt(inheritsServices(program) ? serviceSocketAddresses() : []);
   const servicesFd = SOCKETS_FD + sockets.length + serverSockets.length;
-  const [node, ...args] = [program[0], ...process.execArgv, program[1], ...process.argv.slice(2)];
+
+  const [node, script] = program;
+  const args = [...process.execArgv, script, ...process.argv.slice(2)];
   // A service manager only notices the exit of its own children. The shell exits immediately, which
   // reparents the new runtime to the manager.
   const command = waitsForLastExit
@@ -238,6 +240,7 @@ export async function startSuccessor(
   });
   // A spawn error also closes the pipe, which reports it.
   child.on('error', () => undefined);
+
   const pipe = child.stdio[PIPE_FD] as Socket;
   const waitFor = lineWaiter(pipe);
   const runtime = { pid: 0, exitCode: EXIT.failed };
@@ -248,6 +251,7 @@ export async function startSuccessor(
       // The runtime has exited, and this process is about to.
     }
   };
+
   try {
     runtime.pid = Number(await waitFor('ready'));
   } catch (error) {
@@ -255,6 +259,7 @@ export async function startSuccessor(
     pipe.destroy();
     throw error;
   }
+
   return {
     pid: runtime.pid,
     handOver: async () => {

@@ -107,6 +107,7 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
   const open = new Set<Socket>();
   const protocols = [ATTESTED_PROTOCOL, ...(onPlain ? [PLAIN_PROTOCOL] : [])];
   let { identity } = options;
+
   const server = createServer({
     ...tlsOptionsOf(identity),
     requestCert: true,
@@ -117,9 +118,11 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     handshakeTimeout: 2 * limits.handshakeTimeoutMs,
   });
   server.maxConnections = limits.connectionsMax;
+
   server.on('connection', (socket: Socket) => {
     open.add(socket);
     socket.once('close', () => open.delete(socket));
+
     // A real client needs only milliseconds, so a flood of idle connections mostly evicts itself.
     const [oldest] = pending.values();
     if (pending.size >= limits.pendingMax)
@@ -127,7 +130,10 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
         'MESH_ERR_TRANSPORT_BUSY',
         `${limits.pendingMax} connections are already waiting for their handshake`,
       );
-    const [id, key, aborter] = [`c${++accepted}`, keyOf(socket), new AbortController()];
+
+    const id = `c${++accepted}`;
+    const key = keyOf(socket);
+    const aborter = new AbortController();
     const timer = clock.setTimeout(() => {
       entry.abort('MESH_ERR_TRANSPORT_DEADLINE', `timed out after ${limits.handshakeTimeoutMs} ms`);
     }, limits.handshakeTimeoutMs);
@@ -138,8 +144,8 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
         clock.clearTimeout(timer);
         if (pending.get(key) === entry) pending.delete(key);
       },
-      abort: (code, found) => {
-        const error = transportError(code, `Cannot attest connection ${id}: ${found}.`);
+      abort: (code, problem) => {
+        const error = transportError(code, `Cannot attest connection ${id}: ${problem}.`);
         entry.settle();
         onRefused?.(error);
         aborter.abort(error);
@@ -150,13 +156,16 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     pending.set(key, entry);
     socket.once('close', entry.settle);
   });
+
   server.on('secureConnection', (socket) => {
     // Keep this listener for the socket's lifetime, because an unhandled error would crash the
     // process.
     socket.on('error', (error) => onRefused?.(error));
+
     const entry = pending.get(keyOf(socket));
-    const refused = (found: string): Error =>
-      transportError('MESH_ERR_TRANSPORT_TLS', `Connection rejected: ${found}.`);
+    const refused = (problem: string): Error =>
+      transportError('MESH_ERR_TRANSPORT_TLS', `Connection rejected: ${problem}.`);
+
     try {
       if (entry === undefined || socket.isSessionReused())
         throw refused('the TLS session was resumed');
@@ -180,17 +189,20 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
       socket.destroy();
     }
   });
+
   server.on('tlsClientError', (cause, socket) => {
     // A dropped connection was already reported, and this error is only a consequence.
     if (pending.has(keyOf(socket))) {
-      const found = "A client's TLS handshake failed.";
-      onRefused?.(transportError('MESH_ERR_TRANSPORT_TLS', found, { cause }));
+      const message = "A client's TLS handshake failed.";
+      onRefused?.(transportError('MESH_ERR_TRANSPORT_TLS', message, { cause }));
     }
     socket.destroy();
   });
+
   const { address, port } = await waitForListen(server, options);
   const { promise: closed, resolve: end } = Promise.withResolvers<void>();
   server.once('close', () => end());
+
   return {
     host: address,
     port,

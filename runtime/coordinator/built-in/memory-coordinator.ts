@@ -181,11 +181,13 @@ export async function startMemoryCoordinator(
     { folder: home, collateral: 'files', clock, random, logger },
     { supervision: tree, path: PATH, engineOfRoot: (id) => engineOf(stored, id) },
   );
+
   let hasFailed = false;
   const onError = (error: unknown): void => {
     hasFailed = true;
     warn('restarting the built-in Coordinator', error);
   };
+
   await using stack = new AsyncDisposableStack();
   stack.defer(() => parts.close());
   for (const spec of parts.spec.children as readonly ChildSpec[]) {
@@ -201,10 +203,12 @@ export async function startMemoryCoordinator(
       );
   }
   const opened = stack.move();
+
   const { cell } = parts.ports;
   const keys = { coordinatorKey: parts.nodeKey, nodeKey: hexOf(ephemeralKey('node')) };
   const owner = randomBytes(KEY_BYTES);
   let entries: ManifestEntries['apps'] | undefined;
+
   return {
     roots: stored,
     name: async (wanted) => {

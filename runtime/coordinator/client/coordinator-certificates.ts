@@ -82,10 +82,12 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
   const { certifier, paths, repo, clock, onEdge, onIssued } = options;
   const semaphore = new Semaphore(CONCURRENT_REQUESTS_MAX);
   const pendingWrites = new PendingWrites();
+
   const folderOf = (subject: CertificateSubject): string =>
     subject.kind === 'edge'
       ? join(paths.home, EDGE_FOLDER, IDENTITY_FOLDER)
       : join(instanceFolder(paths, subject.instance), IDENTITY_FOLDER);
+
   const factsOf = async (subject: CertificateSubject): Promise<ProcessFacts> => {
     if (subject.kind === 'edge')
       return { spore: EDGE_IDENTITY, binary: EDGE_IDENTITY, instance: 'edge' };
@@ -95,11 +97,13 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
     if (!certifier.isBuiltIn) return facts;
     return { ...facts, signer: signerOf(integrity) };
   };
+
   return {
     read: async (subject) => {
-      const found = await readIdentity(folderOf(subject), clock.now());
-      if (found !== null && subject.kind === 'edge') onEdge(found.pem, found.info.spiffeId);
-      return found?.info ?? null;
+      const identity = await readIdentity(folderOf(subject), clock.now());
+      if (identity !== null && subject.kind === 'edge')
+        onEdge(identity.pem, identity.info.spiffeId);
+      return identity?.info ?? null;
     },
     obtain: (subject, signal) => pendingWrites.add(folderOf(subject), obtain(subject, signal)),
     rehearse: async (version, signal) => {
@@ -108,12 +112,13 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
       await certifier.ask(facts, await newKey(), signal);
     },
     folderOf,
-    borrow: async ({ app, digest, use, key: given }, signal) => {
+    borrow: async ({ app, digest, use, key: existingKey }, signal) => {
       if ((await repo.manifest(digest as Digest)).identity === 'none')
         throw certificateError(
           'MESH_ERR_CERTIFICATE_REFUSED',
           `${app} has no certificate, because its manifest sets "identity": "none".`,
         );
+
       const subject = {
         kind: 'instance',
         app,
@@ -121,28 +126,30 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
         node: '',
         instance: `${app}-${use}`,
       } as const;
-      const key = given ?? (await newKey());
+      const key = existingKey ?? (await newKey());
       const issued = await certifier.ask(await factsOf(subject), key, signal);
       const info = checkIssued(issued, key, clock.now());
       await onIssued(subject, info);
       return { info, issued, key };
     },
     isOutdated: async ({ spiffeId, roots }) => {
-      const now = await certifier.trust();
-      if (now === undefined) return false;
-      const serials = now.roots.map(({ serialNumber }) => serialNumber);
+      const trust = await certifier.trust();
+      if (trust === undefined) return false;
+      const serials = trust.roots.map(({ serialNumber }) => serialNumber);
       const hasOtherRoots = serials.length > 0 && serials.join() !== roots?.join();
-      return hasOtherRoots || trustDomainOf(spiffeId) !== now.trustDomain;
+      return hasOtherRoots || trustDomainOf(spiffeId) !== trust.trustDomain;
     },
     settled: (subject) => pendingWrites.settled(folderOf(subject)),
     environment: async (subject) => environmentOf(folderOf(subject)),
   };
+
   async function obtain(subject: CertificateSubject, signal: AbortSignal) {
     const folder = folderOf(subject);
     // No other process reads the edge's files, so its key is rotated each time. A stolen key is
     // never recertified.
     const own =
       subject.kind === 'edge' ? { key: await newKey(), isNew: true } : await keyIn(folder);
+
     const facts = await factsOf(subject);
     const actor =
       subject.kind === 'edge' ? EDGE_CERTIFICATE : certificatePath(subject.node, subject.instance);
@@ -150,6 +157,7 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
       () => certifier.ask(facts, own.key, signal, [actor]),
       signal,
     );
+
     const info = { ...checkIssued(issued, own.key, clock.now()), isRenewed: !own.isNew };
     const pem = await writeIdentity(folder, issued, own, signal);
     if (subject.kind === 'edge') onEdge(pem, info.spiffeId);

@@ -134,6 +134,7 @@ function createAuthority(
   const publicMesh = createPublicKey(signingKey);
   const issuer = meshName(publicMesh);
   const createdAtMs = now();
+
   const rootCertificate = signCertificate(
     {
       serialNumber: positive(rootSerialOf(engine, rootId)),
@@ -146,6 +147,7 @@ function createAuthority(
     },
     rootKey,
   );
+
   const mesh = {
     subject: issuer,
     notBefore: secondsOf(createdAtMs - CLOCK_SKEW_MS),
@@ -162,6 +164,7 @@ function createAuthority(
       },
       by.key,
     );
+
   return {
     rootCertificate,
     meshCertificate: certify({ name: issuer, key: signingKey, publicKey: publicMesh }),
@@ -171,6 +174,7 @@ function createAuthority(
       const publicKey = checkRequest(request);
       const serialNumber = randomSerial();
       const notAfter = secondsOf(nowMs + leafLifetimeMs);
+
       const certificate = signCertificate(
         {
           serialNumber,

@@ -71,17 +71,19 @@ function sortByNeeds(services: Iterable<Service>, needs: (service: Service) => I
  * that others call. `saved` is an earlier draft, whose links apply.
  */
 export function connect(services: readonly Service[], saved?: Project) {
-  const byName = new Map(services.map((one) => [one.name, one]));
-  const names = new Map(services.map((one) => [one, namesOf(one)]));
+  const byName = new Map(services.map((service) => [service.name, service]));
+  const names = new Map(services.map((service) => [service, namesOf(service)]));
   const aliased = [...names].flatMap(([to, all]) => all.map((host) => [host, to] as const));
   const byHost = new Map([...aliased, ...byName]);
-  const after = new Map(services.map((one) => [one, new Set<Service>()]));
+
+  const after = new Map(services.map((service) => [service, new Set<Service>()]));
   const once = new Set<Service>();
   const called = new Set<Service>();
   const uses = new Map<Service, Use[]>();
+
   for (const service of services) {
     const { keys, notes } = service;
-    const aliases = (keys.take('links', z.array(text)) ?? []).map((one) => one.split(':'));
+    const aliases = (keys.take('links', z.array(text)) ?? []).map((entry) => entry.split(':'));
     const hosts = new Map<string, Service>();
     const named: Use[] = [];
     const listed = [...keys.namesIn('depends_on').map((name) => [name]), ...aliases];
@@ -97,19 +99,21 @@ export function connect(services: readonly Service[], saved?: Project) {
       hosts.set(host, to);
       if (condition === 'service_completed_successfully') once.add(to);
       else
-        for (const port of [undefined, ...to.ports.filter((one) => one !== to.port)])
+        for (const port of [undefined, ...to.ports.filter((other) => other !== to.port)])
           named.push({ host, to, port });
       if (condition === 'service_healthy') called.add(to);
     }
-    const found = [...usesOf(service, (host) => hosts.get(host) ?? byHost.get(host))];
-    for (const { to, port } of found) {
+
+    const mentioned = [...usesOf(service, (host) => hosts.get(host) ?? byHost.get(host))];
+    for (const { to, port } of mentioned) {
       // A name of the service itself is often its public URL, which says nothing about its port.
       if (to === service) continue;
       called.add(to);
       if (to.image === undefined || !SIDE_PORTS.includes(port ?? 0)) to.port ??= port;
     }
-    uses.set(service, [...found, ...named]);
+    uses.set(service, [...mentioned, ...named]);
   }
+
   const needs = (service: Service) =>
     new Set([...(after.get(service) ?? []), ...(uses.get(service) ?? []).map(({ to }) => to)]);
   // A name in a variable orders two services only if `depends_on` allows that order.
@@ -117,6 +121,7 @@ export function connect(services: readonly Service[], saved?: Project) {
     sortByNeeds(services, needs).keys(),
     (service) => after.get(service) ?? [],
   );
+
   const served = services.filter((to) => to.port !== undefined && !once.has(to));
   const others = (served.length > SERVICES_MAX ? [] : [...new Map([...byName, ...byHost])])
     .filter(([, to]) => served.includes(to))
@@ -129,6 +134,7 @@ export function connect(services: readonly Service[], saved?: Project) {
     const own = all.filter(({ to, port }) => to !== service || (service.image && port === to.port));
     link(service, own, others, saved);
   }
+
   for (const [to, all] of names) if (!once.has(to)) noteUnresolved(to, all, services);
   return { once, called };
 }

@@ -208,14 +208,14 @@ const chownTree = (user: number, folders: readonly string[]) =>
 
 async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string): Promise<void> {
   const { app, files, home, temp, passwd, user, hidden, readable } = dirs;
-  const own = [process.env['PATH'] ?? PATH_DEFAULT, dirname(process.execPath)].join(':');
+  const searchPath = [process.env['PATH'] ?? PATH_DEFAULT, dirname(process.execPath)].join(':');
   const line = await commandLineOf(
     {
       instance: `${app}-build`,
       command: 'sh',
       args: ['-c', command],
       env: {
-        PATH: own,
+        PATH: searchPath,
         HOME: home,
         TMPDIR: temp,
         LANG: 'C.UTF-8',
@@ -243,6 +243,7 @@ async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string)
     },
     { prlimit: null, groups: null },
   );
+
   note(options, `$ ${command}`);
   const child = spawn(line.file, line.args, {
     env: line.env,
@@ -250,6 +251,7 @@ async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string)
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: true,
   });
+
   const end = (): void => {
     // Kill the whole group, because a shell does not forward signals.
     if (child.pid !== undefined) killGroup(child.pid, 'SIGKILL');
@@ -260,12 +262,13 @@ async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string)
     end();
     // Without a sandbox, a process that has left the group survives.
     setTimeout(
-      () => [child.stdout, child.stderr].forEach((one) => one.destroy()),
+      () => [child.stdout, child.stderr].forEach((stream) => stream.destroy()),
       OUTPUT_TIMEOUT_MS,
     ).unref();
   });
   // Runs first, so that the build has stopped before its files are removed.
   process.prependOnceListener('exit', end);
+
   for (const stream of [child.stdout, child.stderr])
     createInterface({ input: stream }).on('line', (text) =>
       note(options, `  ${logLineText(text)}`),
@@ -274,6 +277,7 @@ async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string)
   clearTimeout(deadline);
   process.off('exit', end);
   if (status === 0) return;
+
   const reason = signal === null ? `exited with code ${String(status)}` : `was killed by ${signal}`;
   throw deployError('MESH_ERR_CLI_INPUT', `Building ${app} failed: \`${command}\` ${reason}.`, {
     hint:

@@ -56,11 +56,12 @@ export async function sendToAll(
 /** Rejects with MESH_ERR_PEER_GROUP, MESH_ERR_PEER_UNKNOWN or MESH_ERR_SEALED_GROUP_KEY. */
 export async function changeGroup(
   parts: RowParts,
-  { name: givenName, change, peer = '' }: GroupRequest,
+  { name: requestedName, change, peer = '' }: GroupRequest,
   send: SendDirect,
 ): Promise<GroupView> {
   const { paths, store } = parts;
-  const name = nameOf(givenName);
+  const name = nameOf(requestedName);
+
   const share = async (group: Group, to: readonly string[], isLeaving = false): Promise<void> => {
     const [key] = group.keys;
     const sharedKey = key === undefined || isLeaving ? null : Buffer.from(key).toString('hex');
@@ -75,6 +76,7 @@ export async function changeGroup(
     await writeGroup(paths.groups, group);
     return group;
   };
+
   const existing = groupsIn(paths.groups).find((group) => group.name === name);
   if (existing && (change === 'create' || change === 'join')) {
     // Repeating either command changes nothing, but another group with this name is a conflict.
@@ -82,13 +84,15 @@ export async function changeGroup(
       if (codeOf(error) !== 'MESH_ERR_PEER_GROUP') throw error;
     });
     const isInvitedTo = (key: Uint8Array | undefined): boolean =>
-      key !== undefined && invited?.keys.some((one) => Buffer.compare(one, key) === 0) === true;
+      key !== undefined &&
+      invited?.keys.some((invitedKey) => Buffer.compare(invitedKey, key) === 0) === true;
     // The oldest key is one that this peer either generated or was given.
     const isRepeat =
       change === 'join' ? existing.keys.some(isInvitedTo) : !isInvitedTo(existing.keys.at(-1));
     if (isRepeat && existing.error === null) return rowOf(parts, existing);
     throw peerError('MESH_ERR_PEER_GROUP', `This peer is already in a group named ${name}.`);
   }
+
   switch (change) {
     case 'create':
       return rowOf(parts, await save({ name, keys: [keyAfter([])], members: [], error: null }));

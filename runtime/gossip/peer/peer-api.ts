@@ -42,6 +42,7 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
   const send = (request: SendRequest) => sendSealed(parts, request);
   const sendText = (to: string, text: string) => send({ to, text });
   let changing: Promise<void> | undefined;
+
   return {
     info: () => infoOf(parts),
     peers: () => peersOf(parts),
@@ -56,6 +57,7 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
       await store.setRule(peerId, rule);
       return { peerId };
     },
+
     group: (request) => changeGroup(parts, request, sendText),
     rotateKey: async () => {
       // Concurrent calls share one key rotation.
@@ -70,6 +72,7 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
         await replaceContactKey(parts, { who: nameOrId, publicKey }, sendText),
       );
     },
+
     post: async (request) => {
       const body = bytesOf(request.text, BODY_BYTES_MAX);
       const to = { kind: 'public', recipientId: EVERYBODY } as const;
@@ -85,6 +88,7 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
       if (group !== null) return send({ ...request, replyTo, group });
       return send({ ...request, replyTo, to: own.isOwn(sender) ? to : sender });
     },
+
     keep: async ({ id, isKept }) => {
       const { envelope } = await findMessage(store, id);
       await store.keep(envelope.header.message_id, isKept);
@@ -95,9 +99,10 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
       await store.setMark('read', row);
       return { row: await store.mark('read') };
     },
+
     deadLetters: async () => {
       const names = await namesIn(store);
-      return (await store.deliveries()).map((one) => deliveryRow(one, names));
+      return (await store.deliveries()).map((delivery) => deliveryRow(delivery, names));
     },
     resend: async (id) => {
       const { envelope } = await findMessage(store, id);

@@ -47,16 +47,20 @@ export async function rowsOf(
   items: readonly FeedItem[],
 ): Promise<MessageView[]> {
   if (items.length === 0) return [];
+
   const quotedItems = await quotedBy(store, items);
   const all = [...items, ...quotedItems];
   const hasGroups = all.some(({ envelope }) => envelope.header.kind === 'group');
   const decryptionKeys = { own, groups: hasGroups ? groupsIn(paths.groups) : [] };
   const keys = await keysFor(store, all);
+
   const names = await namesIn(store);
-  const successors = new Map((await store.successors()).map((one) => [one.formerId, one]));
+  const successors = new Map((await store.successors()).map((change) => [change.formerId, change]));
   const contacts = new Set((await store.peers()).map(({ peerId }) => peerId));
+
   const ids = items.map(({ envelope }) => envelope.header.message_id);
-  const [readRow, kept] = [await store.mark('read'), await store.keptAmong(ids)];
+  const readRow = await store.mark('read');
+  const kept = await store.keptAmong(ids);
   const quoted = new Map(
     quotedItems.map(({ envelope }) => [
       envelope.header.message_id,
@@ -64,6 +68,7 @@ export async function rowsOf(
     ]),
   );
   const deliveries = await deliveriesOf(store, items, own, names);
+
   return items.map((item): MessageView => {
     const { row, envelope, isVerified, storedAtMs, missed = 0 } = item;
     const { header } = envelope;
@@ -77,6 +82,7 @@ export async function rowsOf(
     const name = names.get(header.sender_id) ?? null;
     // Anyone who obtained the former key could have written messages that arrived after the change.
     const isSuspect = !item.isInSequence && row > (change?.row ?? row);
+
     return {
       row,
       id: header.message_id,

@@ -64,9 +64,12 @@ export async function* syncRound(
   const only = peer === undefined ? undefined : (await findPeer(store, peer)).peerId;
   const wanted = async (): Promise<PeerRecord[]> =>
     (await store.peers()).filter(({ peerId }) => only === undefined || peerId === only);
-  const baselines = new Map<string, Baseline>();
+
   const received = (): number => counters.counts().tallies.messagesStored ?? 0;
-  const [receivedBefore, beganAtMs] = [received(), clock.monotonicNow()];
+  const receivedBefore = received();
+  const beganAtMs = clock.monotonicNow();
+
+  const baselines = new Map<string, Baseline>();
   for (const record of await wanted()) {
     const { peerId, queriedAtMs } = record;
     const wasQueried =
@@ -80,12 +83,14 @@ export async function* syncRound(
     if (isUnresponsiveOutcome(record) && restOfInterval(clock.now(), queriedAtMs) === 0)
       tree.send(`${root}/${SYNC_ID}`, { type: 'peer.heard', peer: peerId });
   }
+
   if (isNow) await store.resend();
   tree.send(`${root}/${SYNC_ID}`, { type: 'sync' });
   for (const index of relays.watches.keys())
     tree.send(`${root}/${inboxId(index)}`, { type: 'relay.woke' });
+
   const deadlineMs = beganAtMs + START_TIMEOUT_MS;
-  let last = '';
+  let lastText = '';
   for (;;) {
     const isLate = clock.monotonicNow() > deadlineMs;
     const peers: SyncPeer[] = [];
@@ -93,15 +98,17 @@ export async function* syncRound(
       const { peerId, queriedAtMs } = record;
       const baseline = baselines.get(peerId);
       if (baseline === undefined) continue;
-      const one = stepOf(parts, record, baseline, isLate);
-      const isOutdated = one.state === 'ended' && queriedAtMs === baseline.queriedAtMs && !isLate;
+      const progress = stepOf(parts, record, baseline, isLate);
+      const isOutdated =
+        progress.state === 'ended' && queriedAtMs === baseline.queriedAtMs && !isLate;
       if (isOutdated && baseline.early === 'wanted')
         baseline.early = (await takeEarlyQuery(parts, peerId)) ? 'granted' : 'none';
       if (isOutdated && baseline.early === 'granted') {
         tree.send(`${root}/${SYNC_ID}`, { type: 'peer.heard', peer: peerId });
-        peers.push({ ...one, state: 'waiting', outcome: null, nextAt: null });
-      } else peers.push(one);
+        peers.push({ ...progress, state: 'waiting', outcome: null, nextAt: null });
+      } else peers.push(progress);
     }
+
     const isRead = relays.watches.every((relay) => relay.isReadSince(beganAtMs));
     // Wait until receipts are sent, because the process may exit after this round.
     const isSent = isLate || (await store.dueOutgoing(clock.now(), 1)).length === 0;
@@ -115,9 +122,10 @@ export async function* syncRound(
       for (const { peerId, outcome, nextAt } of peers)
         if (outcome === 'interval' && nextAt !== null)
           parts.report?.({ type: 'limited', peer: peerId, nextAt });
+
     const text = JSON.stringify(step);
-    if (text !== last) yield step;
-    last = text;
+    if (text !== lastText) yield step;
+    lastText = text;
     if (step.isEnded || signal?.aborted === true) return;
     await pause(clock, POLL_MS);
   }

@@ -84,6 +84,7 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
   const { meshId, logger, publicUrls = [] } = options;
   const limits = { ...RELAY_LIMITS, ...options.limits };
   const store = openRelayStore({ ...options, clock });
+
   let listener: RelayListener | undefined;
   let port = options.port ?? 0;
   const hosts = ownHosts(host, clock);
@@ -97,6 +98,7 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
     nonces: () => admission.nonces,
   });
   const app = { admission, meshId, store, wakes, counters, limits, clock };
+
   const listen = async (): Promise<RelayListener> =>
     (listener ??= await listenRelay(app, { host, port, prefixes: prefixesOf(publicUrls) }));
   // Crashes if the port closes, so that the restart reopens it.
@@ -111,6 +113,7 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
     await listener?.close();
     store.close();
   };
+
   try {
     ({ port } = await listen());
     const tree = await startSystemTree(
@@ -126,6 +129,7 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
       },
       { clock, ...(logger === undefined ? {} : { logger }) },
     );
+
     let stopped: Promise<void> | undefined;
     const stop = (): Promise<void> => (stopped ??= tree.stop().then(close));
     // If the tree gives up, close the port too, so that it is not left unsupervised.
@@ -133,6 +137,7 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
       await stop();
       return reason;
     });
+
     return {
       url: `http://${hostsOf(host)[0] ?? host}:${port}`,
       port,

@@ -50,8 +50,10 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
           return db.get('SELECT 1 AS one FROM ended WHERE id = ?', bytes) === undefined;
         }),
       ),
+
     heldAmong: async (ids) =>
       db.read(() => ids.filter((id) => db.get(IN_FEED, prefixOf(id), octets(id)))),
+
     tombstonesAmong: async (pairs) =>
       db.read(() =>
         pairs.flatMap(({ messageId, signature }, index) =>
@@ -64,6 +66,7 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
             : [index],
         ),
       ),
+
     backfillable: async (limit) =>
       db.read(() =>
         db
@@ -74,11 +77,12 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
           )
           .map((row) => ({ envelope: envelopeOf(row['text']), from: textIn(row, 'via') })),
       ),
+
     publicSince: async ({ sinceMs, cursor, limit, nowMs }) =>
       db.read(() => {
         const after =
           cursor === null ? firstRowSince(db, sinceMs - FUTURE_SKEW_MS) - 1 : rowOf(epoch, cursor);
-        const found = db.lists(
+        const rows = db.lists(
           'SELECT lower(hex(id)), row FROM messages WHERE row > ? AND kind = ? AND expires_at > ? ' +
             'AND (stored_at >= ? OR created_at >= ?) ORDER BY row LIMIT +?',
           after,
@@ -88,14 +92,15 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
           sinceMs,
           limit + 1,
         );
-        const page = found.slice(0, limit);
+        const page = rows.slice(0, limit);
         const last = page.at(-1);
-        const isEnd = found.length <= limit || last === undefined;
+        const isEnd = rows.length <= limit || last === undefined;
         return {
           ids: page.map(([id]) => String(id)),
           next: isEnd ? null : `${epoch}.${Number(last[1])}`,
         };
       }),
+
     publicEnvelopes: async (ids, { nowMs, bytesMax }) =>
       db.read(() => {
         const envelopes: Envelope[] = [];
@@ -119,6 +124,7 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
         }
         return { envelopes, senderKeys, gone, left: [] };
       }),
+
     // Read in slices, yielding to the event loop in between.
     publicSet: async (nowMs) => {
       const all: (readonly [string, number])[] = [];
@@ -142,6 +148,7 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
         });
       }
     },
+
     feed: async (after, limit, notOf = [], kind?) =>
       db.read(() =>
         db
@@ -155,6 +162,7 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
           })
           .map(feedItemOf),
       ),
+
     feedTail: async (limit, before = Number.MAX_SAFE_INTEGER, kind?) =>
       db.read(() =>
         db

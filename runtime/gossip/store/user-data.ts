@@ -106,6 +106,7 @@ export const userDataOf = (db: GroupDatabase): Omit<UserDataStore, 'publish'> =>
     ),
   succeed: (formerId, publicKey, nowMs) =>
     db.write(() => succeed(db, formerId, publicKey, { nowMs })),
+
   rules: async () =>
     db.read(() =>
       db
@@ -117,6 +118,7 @@ export const userDataOf = (db: GroupDatabase): Omit<UserDataStore, 'publish'> =>
         })),
     ),
   setRule: (peerId, rule) => db.write(() => setRule(db, peerId, rule)),
+
   keep: (messageId, isKept) => db.write(() => keep(db, messageId, isKept)),
   keptAmong: async (messageIds) =>
     db.read(() => {
@@ -125,6 +127,7 @@ export const userDataOf = (db: GroupDatabase): Omit<UserDataStore, 'publish'> =>
         messageIds.filter((id) => db.get(kept, prefixOf(id), octets(id)) !== undefined),
       );
     }),
+
   findAuthors: async (prefix, limit) =>
     db.read(() =>
       db
@@ -147,11 +150,12 @@ export const userDataOf = (db: GroupDatabase): Omit<UserDataStore, 'publish'> =>
           kind && KINDS.indexOf(kind),
           limit,
         )
-        .map((found) => feedItemOf({ ...found, verified: 1 })),
+        .map((message) => feedItemOf({ ...message, verified: 1 })),
     ),
+
   countUnread: async (ownIds, max) =>
     db.read(() => {
-      const found = db.get(
+      const unread = db.get(
         'SELECT count(*) AS n FROM (SELECT 1 FROM messages WHERE row > ? ' +
           'AND sender NOT IN (SELECT unhex(value) FROM json_each(?)) ' +
           'AND sender NOT IN (SELECT peer_id FROM rules) LIMIT +?)',
@@ -159,7 +163,7 @@ export const userDataOf = (db: GroupDatabase): Omit<UserDataStore, 'publish'> =>
         JSON.stringify(ownIds),
         max,
       );
-      return Number(found?.['n'] ?? 0);
+      return Number(unread?.['n'] ?? 0);
     }),
   lastRow: async () => db.read(() => counter(db, 'row')),
   lapsed: async (nowMs) =>

@@ -454,18 +454,20 @@ export class Alerts implements NoticeControl {
       const name = nameFor(
         request,
         target,
-        this.#state.channels.map((one) => one.name),
+        this.#state.channels.map((other) => other.name),
       );
-      const known = await fabric.apps();
-      const unknown = apps?.find((app) => !known.includes(app));
+
+      const deployed = await fabric.apps();
+      const unknown = apps?.find((app) => !deployed.includes(app));
       if (unknown !== undefined)
         throw alertError('MESH_ERR_NOTICE_INVALID', `There is no app named ${unknown}.`, {
           hint: 'Deploy it first. `mesh status` lists all apps.',
         });
+
       const same = this.#state.channels.find(
-        (one) =>
-          isSameDestination(this.#open(one.sealed), target) &&
-          isDeepStrictEqual([one.apps, one.only], [apps, only]),
+        (other) =>
+          isSameDestination(this.#open(other.sealed), target) &&
+          isDeepStrictEqual([other.apps, other.only], [apps, only]),
       );
       if (same !== undefined)
         throw alertError(
@@ -475,6 +477,7 @@ export class Alerts implements NoticeControl {
             hint: `Test it with \`mesh alerts test ${same.name}\`, or remove it first: mesh alerts rm ${same.name}`,
           },
         );
+
       const channel: Channel = {
         name,
         kind: target.kind,
@@ -485,16 +488,18 @@ export class Alerts implements NoticeControl {
         addedMs: clock.now(),
       };
       const alerts = isUntested ? [] : await this.#sendTest(channel);
+
       const before = this.#state.channels;
       const channels = await this.#shared.change(before, (all) => {
         // The name may have been taken on another server in the meantime.
         nameFor(
           { name },
           target,
-          all.map((one) => one.name),
+          all.map((other) => other.name),
         );
         return [...all, channel];
       });
+
       const { incidents, retries } = this.#state;
       const notified = markNotified(incidents, alerts, [name], this.#parts.server);
       this.#state = {

@@ -251,16 +251,16 @@ async function settingsOf(
   const then =
     generation === undefined
       ? undefined
-      : (await fabric.history(app)).find((one) => one.generation === generation);
+      : (await fabric.history(app)).find((deployment) => deployment.generation === generation);
   if (generation !== undefined && then === undefined)
     throw fabricError(
       'MESH_ERR_FABRIC_NO_ROLLBACK',
       `Cannot read the settings of ${app}: generation ${generation} is not in its history.`,
       { details: { app, generation } },
     );
-  const found = await fabric.configuration(app, then?.restart);
-  const secrets = Object.keys(found?.secrets ?? {}).toSorted();
-  return { env: { ...found?.env, ...found?.once }, secrets };
+  const configuration = await fabric.configuration(app, then?.restart);
+  const secrets = Object.keys(configuration?.secrets ?? {}).toSorted();
+  return { env: { ...configuration?.env, ...configuration?.once }, secrets };
 }
 
 /** The host of a URL, or the address that replaces it. */
@@ -268,11 +268,11 @@ const HOST = /\{address:[a-z0-9-]+\}|(?<=@|\/\/)[\w.-]+(?::\d+)?(?=$|[/?,;\s])/g
 
 async function differingSecrets(mesh: MeshParts, { app, secrets = {} }: ConfigureRequest) {
   const stored = (await mesh.fabric.configuration(app))?.secrets ?? {};
-  return Object.entries(secrets).flatMap(([name, given]) => {
-    const value = Object.hasOwn(stored, name) ? mesh.secrets.open(stored[name] ?? '') : given;
+  return Object.entries(secrets).flatMap(([name, wanted]) => {
+    const value = Object.hasOwn(stored, name) ? mesh.secrets.open(stored[name] ?? '') : wanted;
     const isLinked =
-      value.includes('{address:') && value.replace(HOST, '') === given.replace(HOST, '');
-    return value === given || isLinked ? [] : name;
+      value.includes('{address:') && value.replace(HOST, '') === wanted.replace(HOST, '');
+    return value === wanted || isLinked ? [] : name;
   });
 }
 
@@ -285,6 +285,25 @@ const noCoordinator = (app: string, digest: string): Error =>
 
 async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   refuseDashboardHost(mesh, request.hosts);
+  const target = await resolvePackage(mesh, request);
+  await assertDeployable(mesh, request, target);
+
+  const last = await mesh.fabric.plan(request.app);
+  const draft = await draftPlan(mesh, request, target, last);
+  const twin = last === null ? await twinOf(mesh, target.manifest) : undefined;
+
+  const published = await publish(mesh, draft, request.processes);
+  const plan = withBudgetWarning(published, request, target.manifest);
+  return twin ? retireTwin(mesh, request, plan, twin) : plan;
+}
+
+interface ResolvedPackage {
+  readonly digest: Digest;
+  /** The manifest as it applies to the app, which may be one process of the package. */
+  readonly manifest: SporeManifest;
+}
+
+async function resolvePackage(mesh: MeshParts, request: RunRequest): Promise<ResolvedPackage> {
   const { app, digest: requested } = request;
   if (!isName(app) || !isDigest(requested))
     throw fabricError(
@@ -292,69 +311,116 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
       `Cannot deploy ${app}: an app name must consist of lower-case letters, digits and hyphens, and a digest must be 64 hex digits.`,
       { details: { app, digest: requested } },
     );
-  const ofApp = request.anyName === true ? undefined : await packageOfProcess(mesh, app, requested);
-  const digest = ofApp ?? requested;
+
+  const parentDigest =
+    request.anyName === true ? undefined : await packageOfProcess(mesh, app, requested);
+  const digest = parentDigest ?? requested;
   const packed = await mesh.repo.manifest(digest);
   const manifest = manifestFor(app, packed, await tiesFor(mesh, { app, digest }, packed));
-  const { name, data = false, type, port, ports = {}, schedule, timeZone } = manifest;
-  const zone = timeZone !== undefined && { timeZone };
-  if (name !== app && request.anyName !== true && ofApp === undefined)
-    throw nameMismatch(app, digest, name);
+
+  if (manifest.name !== app && request.anyName !== true && parentDigest === undefined)
+    throw nameMismatch(app, digest, manifest.name);
+  return { digest, manifest };
+}
+
+async function assertDeployable(
+  mesh: MeshParts,
+  request: RunRequest,
+  { digest, manifest }: ResolvedPackage,
+): Promise<void> {
+  const { app } = request;
   refuseOthersData(request, manifest);
   // With several servers, each one checks this when it starts an instance.
   if (manifest.image && mesh.servers === undefined)
     await assertImageRuns(manifest.image.architecture, mesh.paths.instances);
   if (request.newerOnly === true) await refuseOlder(mesh, app, digest);
-  const { app: _, ...before } = (await mesh.fabric.budget(app)) ?? { app, ...NO_LIMITS };
-  const budget = { ...before, ...request.budget };
-  const last = await mesh.fabric.plan(app);
-  // Two instances cannot run side by side if they write the same files or bind the same port.
-  const isFixed =
-    !manifest.image && (port !== undefined || Object.values(ports).some((one) => one !== 'auto'));
-  const isSingleton = data || type === 'tcp' || isFixed;
-  const strategy =
-    request.strategy ?? (isSingleton ? 'stop_first' : (last?.strategy ?? 'blue_green'));
-  const hosts = request.hosts && {
-    hosts: request.hosts,
-    ...(request.takesHosts === true && { takesHosts: true }),
-  };
-  const fault = schedule === undefined ? undefined : scheduleProblem({ schedule, ...zone });
-  if (fault !== undefined)
+
+  const { schedule, timeZone } = manifest;
+  const zone = timeZone !== undefined && { timeZone };
+  const problem = schedule === undefined ? undefined : scheduleProblem({ schedule, ...zone });
+  if (problem !== undefined)
     throw fabricError(
       'MESH_ERR_FABRIC_INVALID',
-      `Cannot deploy ${app}: its schedule "${schedule}" ${fault}.`,
+      `Cannot deploy ${app}: its schedule "${schedule}" ${problem}.`,
     );
+}
+
+/** Fills in what the request leaves open from the manifest and the app's last plan. */
+async function draftPlan(
+  mesh: MeshParts,
+  request: RunRequest,
+  { digest, manifest }: ResolvedPackage,
+  last: Plan | null,
+) {
+  const { app, hosts, origin } = request;
+  const { app: _, ...lastBudget } = (await mesh.fabric.budget(app)) ?? { app, ...NO_LIMITS };
+  const defaultStrategy = isSingleton(manifest) ? 'stop_first' : (last?.strategy ?? 'blue_green');
   // A job has no long-running instances.
-  const range = schedule === undefined ? rangeOf(request, last) : { min: 0, max: 0 };
-  const configuration = await configurationOf(mesh, request);
-  const origin = request.origin && { origin: request.origin };
-  const restart = request.restart === true && { restart: true };
-  const what = { app, digest, ...range, strategy, budget, ...restart };
-  const twin = last === null ? await twinOf(mesh, manifest) : undefined;
-  const wanted = { ...what, ...hosts, ...configuration, ...origin };
-  const plan = withBudgetWarning(await publish(mesh, wanted, request.processes), request, manifest);
-  if (twin === undefined || request.onlyData?.includes(twin.ties?.partOf ?? '') === false)
-    return plan;
+  const range = manifest.schedule === undefined ? rangeOf(request, last) : { min: 0, max: 0 };
+
+  return {
+    app,
+    digest,
+    ...range,
+    strategy: request.strategy ?? defaultStrategy,
+    budget: { ...lastBudget, ...request.budget },
+    ...(request.restart === true && { restart: true }),
+    ...(hosts && { hosts, ...(request.takesHosts === true && { takesHosts: true }) }),
+    ...(await configurationOf(mesh, request)),
+    ...(origin && { origin }),
+  };
+}
+
+/** Two instances cannot run side by side if they write the same files or bind the same port. */
+function isSingleton({ data, type, image, port, ports = {} }: SporeManifest): boolean {
+  const hasFixedPort = port !== undefined || Object.values(ports).some((extra) => extra !== 'auto');
+  return data === true || type === 'tcp' || (!image && hasFixedPort);
+}
+
+/** Warns of a process that runs the same Procfile line, and scales it to 0 if it is unwanted. */
+async function retireTwin(
+  mesh: MeshParts,
+  request: RunRequest,
+  plan: Plan,
+  twin: Plan,
+): Promise<Plan> {
+  if (request.onlyData?.includes(twin.ties?.partOf ?? '') === false) return plan;
+
   // A script that deploys each Procfile line separately has just created that process
   // unintentionally.
   const isUnwanted =
     twin.generation === 1 && plan.publishedAtMs - twin.publishedAtMs < SAME_SCRIPT_MS;
+  if (!isUnwanted)
+    return addWarning(
+      plan,
+      `${twin.app} runs the same Procfile line. If you need only one of them: mesh scale ${twin.app} 0`,
+    );
+
   // The user may change the parent app, but need not have access to the process by its own name.
   const { userSince: _since, ...author }: UserOrigin = request.origin ?? {};
-  if (isUnwanted)
-    await scaleApp(mesh, { app: twin.app, min: 0, max: 0, ...(origin && { origin: author }) });
-  const replaced = isUnwanted
-    ? `${twin.app} ran the same Procfile line and was scaled to 0. To undo that: mesh scale ${twin.app} 1`
-    : `${twin.app} runs the same Procfile line. If you need only one of them: mesh scale ${twin.app} 0`;
-  return { ...plan, warnings: [...(plan.warnings ?? []), replaced] };
+  await scaleApp(mesh, {
+    app: twin.app,
+    min: 0,
+    max: 0,
+    ...(request.origin && { origin: author }),
+  });
+  return addWarning(
+    plan,
+    `${twin.app} ran the same Procfile line and was scaled to 0. To undo that: mesh scale ${twin.app} 1`,
+  );
 }
+
+const addWarning = (plan: Plan, warning: string): Plan => ({
+  ...plan,
+  warnings: [...(plan.warnings ?? []), warning],
+});
 
 /** Docker and Dokku have options of the same names, which limit what a container can use. */
 function withBudgetWarning(plan: Plan, { budget }: RunRequest, { nutrients }: SporeManifest): Plan {
   const limits = limitsOf(nutrients);
   if ((!budget?.memoryMb || limits.memoryMb) && (!budget?.cpuMilli || limits.cpuMilli)) return plan;
   const warning = `--memory and --cpu limit only what ${plan.app} may reserve. To limit what an instance can use, set nutrients.memory_mb and nutrients.cpu_milli in mesh.json or apps.toml.`;
-  return { ...plan, warnings: [...(plan.warnings ?? []), warning] };
+  return addWarning(plan, warning);
 }
 
 /**
@@ -383,9 +449,9 @@ export function rangeOf(
   { min, max }: Pick<RunRequest, 'min' | 'max'>,
   last: Pick<Plan, 'min' | 'max'> | null,
 ): Pick<Plan, 'min' | 'max'> {
-  const known = last === null || last.max === 0 ? { min: 1, max: 1 } : last;
-  const least = min ?? Math.min(known.min, max ?? Infinity);
-  return { min: least, max: max ?? Math.max(least, known.max) };
+  const previous = last === null || last.max === 0 ? { min: 1, max: 1 } : last;
+  const least = min ?? Math.min(previous.min, max ?? Infinity);
+  return { min: least, max: max ?? Math.max(least, previous.max) };
 }
 
 /**

@@ -36,6 +36,7 @@ export async function refuseWithoutData(
 ): Promise<void> {
   const { data, dataName = app } = manifest;
   const { fabric, paths, server } = mesh;
+
   const named = dataName === app ? app : await dataNameIn(fabric, dataName);
   if (named !== dataName)
     throw dataError(
@@ -45,27 +46,33 @@ export async function refuseWithoutData(
         hint: `Set "dataName": "${named}" in mesh.json.`,
       },
     );
+
   const homes = await fabric.dataHomes();
   const plan = await fabric.plan(app);
   const before = plan && (await manifestOf(mesh, plan.digest));
+
   // This is the entry point that `mesh db add` gives Redis and Valkey. A file may hold the password.
   const isOfDbAdd = before?.image?.entrypoint.some((word) => word.includes('yes\nrequirepass $'));
   if (isOfDbAdd && manifest.image?.files.length === 0 && !hasPassword(manifest))
     throw fabricError('MESH_ERR_FABRIC_INVALID', `This version of ${app} would have no password.`, {
       hint: `Update it with this release of mesh: mesh run ${app} docker://IMAGE`,
     });
+
   const hadVolume = !plan || (before && manifestFor(app, before, plan.ties).data) === true;
-  const had = hadVolume ? homes.find((one) => one.app === dataNameOf(plan ?? { app })) : undefined;
-  const home = homes.find((one) => one.app === dataName);
+  const lastHome = hadVolume
+    ? homes.find((volume) => volume.app === dataNameOf(plan ?? { app }))
+    : undefined;
+  const home = homes.find((volume) => volume.app === dataName);
   if (home?.machine === REMOVED_SERVER) throw missingData(dataName, 'its server was removed');
   if (data === true && home?.machine === server) checkData(paths, dataName);
   if (data !== false && home !== undefined && (data || manifest.image))
     refuseLostVolumes(app, manifest, home.machine === server ? join(paths.data, dataName) : before);
-  if (had === undefined || data === false || (data === true && had === home)) return;
+
+  if (lastHome === undefined || data === false || (data === true && lastHome === home)) return;
   if (manifest.image)
     throw dataError(
       'MESH_ERR_DATA_MISSING',
-      `${app} uses the volume ${had.app}, but this image would start without it.`,
+      `${app} uses the volume ${lastHome.app}, but this image would start without it.`,
       {
         hint: `Add it with --volume, or to "volumes" in apps.toml. If the app no longer needs it: mesh rm ${app}, then deploy again.`,
         details: { app },
@@ -74,9 +81,9 @@ export async function refuseWithoutData(
   if (data === true)
     throw dataError(
       'MESH_ERR_DATA_MISSING',
-      `${app} uses the volume ${had.app}, but this version would start with the volume ${dataName}.`,
+      `${app} uses the volume ${lastHome.app}, but this version would start with the volume ${dataName}.`,
       {
-        hint: `Set "dataName": "${had.app}" in mesh.json. To switch volumes: mesh data export ${app}, mesh rm ${app}${had.app === app ? ' --data' : ''}, then deploy again.`,
+        hint: `Set "dataName": "${lastHome.app}" in mesh.json. To switch volumes: mesh data export ${app}, mesh rm ${app}${lastHome.app === app ? ' --data' : ''}, then deploy again.`,
         details: { app },
       },
     );

@@ -36,14 +36,17 @@ export async function startServerApi(
 ): Promise<void> {
   const { servers } = parts;
   if (servers === undefined) return;
+
   let inspectorPort: number | undefined;
   let lastRecords: readonly InstanceRecord[] | undefined;
   const recordsOf = async (app: string): Promise<readonly InstanceRecord[]> =>
-    lastRecords?.filter((one) => one.app === app) ?? parts.fabric.instances({ app });
+    lastRecords?.filter((record) => record.app === app) ?? parts.fabric.instances({ app });
   const check = createListenerCheck({
     processOf: async (app, name) =>
-      (await recordsOf(app)).find((one) => one.instance === instanceIn(name))?.process ?? undefined,
+      (await recordsOf(app)).find((record) => record.instance === instanceIn(name))?.process ??
+      undefined,
   });
+
   await servers.serve({
     tunnelHandlers: new Map([
       [EXEC, (socket) => void execFor(socket, (...args) => execInApp(parts, ...args))],
@@ -66,21 +69,23 @@ export async function startServerApi(
         const isListening = () => check({ app, instance, port });
         return { instance: instanceIn(instance), port, isListening };
       }
+
       const records = await recordsOf(app);
       // Fall back to any active instance: without etcd, other servers do not learn which instance
       // replaced a crashed one.
-      const found =
+      const serving =
         records.find((record) => record.instance === instance) ??
         records.find(({ role }) => role === 'active');
-      if (!found?.port) return undefined;
-      const { socket, isGated } = await parts.files.settings(found.digest, found.instance);
+      if (!serving?.port) return undefined;
+      const { socket, isGated } = await parts.files.settings(serving.digest, serving.instance);
       // A server that has not heard of this instance may not have heard of its gate either.
-      if (isGated && found.instance !== instance) return undefined;
+      if (isGated && serving.instance !== instance) return undefined;
+
       // Prefer the routing table, because asking the kernel blocks each tunnel for milliseconds.
       const host =
-        parts.routes.targetOf(found.instance)?.host ??
-        (found.process && (await parts.ports.ownPorts?.hostOf(found.process, found.port)));
-      const target = { instance: found.instance, host: host ?? '127.0.0.1', port: found.port };
+        parts.routes.targetOf(serving.instance)?.host ??
+        (serving.process && (await parts.ports.ownPorts?.hostOf(serving.process, serving.port)));
+      const target = { instance: serving.instance, host: host ?? '127.0.0.1', port: serving.port };
       if (socket !== undefined) return { ...target, socket };
       return { ...target, isListening: () => check({ app, ...target }) };
     },

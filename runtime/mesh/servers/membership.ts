@@ -192,22 +192,25 @@ export class Membership {
   async admit(request: JoinRequest): Promise<JoinResponse> {
     const { identity, etcd } = this.#parts;
     const { id, secret, name, address, publicKey } = request;
-    const refuse = (found: string, hint?: string): Error =>
-      serverError('MESH_ERR_MACHINE_JOIN', found, hint === undefined ? {} : { hint });
+    const refuse = (message: string, hint?: string): Error =>
+      serverError('MESH_ERR_MACHINE_JOIN', message, hint === undefined ? {} : { hint });
+
     const { authority } = identity;
     if (authority === undefined) throw refuse(NO_JOINS);
     if (!isName(name) || isIP(address) === 0)
       throw refuse('The name or address of the joining server is malformed.');
     const key = createPublicKey(publicKey);
+
     const invitation = (await etcd.read(this.#key(`join/${id}`))).records[0];
     if (!isSameSecret(invitation?.value, secretHash(secret)))
       throw refuse('The invitation was already used or is more than an hour old.');
+
     if (this.servers.has(name))
       throw refuse(
         `The mesh already has a server named ${name}.`,
         `Choose another name with --name. If that server is permanently gone, run \`mesh node rm ${name}\` first.`,
       );
-    const [occupant] = [...this.servers].find(([, one]) => one.address === address) ?? [];
+    const [occupant] = [...this.servers].find(([, server]) => server.address === address) ?? [];
     if (occupant !== undefined)
       throw refuse(
         `${occupant} already has the address ${address}.`,
@@ -216,6 +219,7 @@ export class Membership {
     const owner = this.#parts.controlPlane.serverOf(name);
     if (owner !== name)
       throw refuse(`${owner} has an agent named ${name}.`, 'Choose another name with --name.');
+
     const failure = await whyUnreachable(address);
     if (failure !== undefined)
       throw refuse(
@@ -223,15 +227,18 @@ export class Membership {
         'Every server must be able to reach every other one on TCP ports 7400 to 7402. Open these ports, or choose another ' +
           'address of this server with --address. Behind NAT, set --advertise to its public address.',
       );
+
     const { mesh } = identity.settings;
     const certificate = certifyServer(
       authority,
       { mesh, name, address, publicKey: key },
       Date.now(),
     );
+
     const keyHash = keyHashOf(new X509Certificate(certificate));
     const record: ServerRecord = { address, keyHash, order: this.#nextOrder };
-    const [serverKey, joinKey] = [this.#key(`machines/${name}`), this.#key(`join/${id}`)];
+    const serverKey = this.#key(`machines/${name}`);
+    const joinKey = this.#key(`join/${id}`);
     const { isDone } = await etcd.transact({
       unchanged: { [serverKey]: 0, [joinKey]: invitation?.revision ?? 0 },
       write: [
@@ -241,6 +248,7 @@ export class Membership {
     });
     if (!isDone)
       throw refuse(`The invitation or the name ${name} was just used by another server.`);
+
     const voters = [...this.voters.values()];
     const secrets = readFileSync(this.#parts.secretsFile).toString('base64');
     const { store } = identity;

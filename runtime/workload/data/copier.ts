@@ -52,17 +52,20 @@ export async function openCopier(options: CopyOptions, signal?: AbortSignal): Pr
   const { from, permissions, staging, packed } = options;
   const { user, isImage = false } = permissions;
   await using stack = new AsyncDisposableStack();
+
   await mkdir(staging, { recursive: true, mode: 0o700 });
   stack.defer(() => removeAppFiles(staging));
   const work = join(staging, randomBytes(16).toString('hex'));
   await mkdir(work, { mode: 0o700 });
   if (user !== null) await chown(work, user, user);
+
   const worker = fileURLToPath(new URL('./copy.worker.ts', import.meta.url));
   const programs = [process.execPath, realpathSync(worker)];
   const folders = { from, work, ...(packed !== undefined && { packed }) };
   const { wrapper, seen } = await confine(permissions, folders, programs);
   // Without mounts, only the secret name of `work` keeps the app out.
   if (seen.work === realpathSync(work) && user !== null) await chmod(staging, 0o711);
+
   const [file = '', ...args] = [...wrapper, ...programs];
   const child = spawn(file, args, {
     cwd: '/',
@@ -71,6 +74,7 @@ export async function openCopier(options: CopyOptions, signal?: AbortSignal): Pr
     killSignal: 'SIGKILL',
   });
   await once(child, 'spawn');
+
   const closed = once(child, 'close');
   const kill = (): void => void child.kill('SIGKILL');
   const stop = async (): Promise<void> => {
@@ -80,6 +84,7 @@ export async function openCopier(options: CopyOptions, signal?: AbortSignal): Pr
   };
   stack.defer(stop);
   signal?.addEventListener('abort', kill);
+
   let stderr = '';
   child.stderr.on('data', (text) => (stderr = `${stderr}${text}`.slice(0, STDERR_CHARS_MAX)));
   // The missing response reports a process that has exited.
@@ -87,6 +92,7 @@ export async function openCopier(options: CopyOptions, signal?: AbortSignal): Pr
   const send = (message: unknown): void => void child.stdin.write(`${JSON.stringify(message)}\n`);
   const responses = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   send({ user: user && (isImage ? 0 : user), isImage, ...seen } satisfies CopyStart);
+
   const kept = stack.move();
   return {
     kill,
@@ -97,6 +103,7 @@ export async function openCopier(options: CopyOptions, signal?: AbortSignal): Pr
       if (line.done) await closed;
       signal?.throwIfAborted();
       if (line.done) throw copyFailed(from, stderr.trim() || 'the copying process was terminated');
+
       const { result, error } = JSON.parse(line.value) as CopierResponse;
       if (error === undefined) return result;
       throw copyFailed(from, error.message.replace(`'${seen.from}/`, `'${from}/`), error.code);

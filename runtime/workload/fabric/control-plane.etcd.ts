@@ -160,8 +160,8 @@ export class EtcdControlPlane {
 
   async #decide<Result>(work: (db: Database) => Result): Promise<Result> {
     const { prefix, server } = this.#options;
-    const last = `${prefix}/wanted/last/${server}`;
-    const fence = `${prefix}/wanted/fence`;
+    const lastKey = `${prefix}/wanted/last/${server}`;
+    const fenceKey = `${prefix}/wanted/fence`;
     const beganMs = performance.now();
     let deadlineMs = beganMs + DECISION_TIMEOUT_MS;
     /**
@@ -171,6 +171,7 @@ export class EtcdControlPlane {
     const tried = new Map<string, Result>();
     let failure: unknown = 'etcd has not been reached yet';
     let failures = 0;
+
     while (performance.now() < deadlineMs) {
       // Back off only after errors. A writer that lost a race already has the latest state, and
       // waiting would let the same writers win again.
@@ -180,6 +181,7 @@ export class EtcdControlPlane {
         await withTimeout(systemClock, 200, this.contact);
         continue;
       }
+
       let outcome: { result: Result; changes: readonly RowChange[] } | undefined;
       let refusal: unknown;
       try {
@@ -187,6 +189,7 @@ export class EtcdControlPlane {
       } catch (error) {
         refusal = error;
       }
+
       const id: string = randomUUID();
       if (outcome !== undefined) tried.set(id, outcome.result);
       const changes = outcome?.changes ?? [];
@@ -194,10 +197,12 @@ export class EtcdControlPlane {
         key: `${prefix}/wanted/${key}`,
         value,
       }));
-      if (write.length > 0) write.push({ key: fence, value: server }, { key: last, value: id });
+      if (write.length > 0)
+        write.push({ key: fenceKey, value: server }, { key: lastKey, value: id });
+
       try {
         const response = await this.#etcd.transact({
-          unchanged: { [fence]: this.#fence, [last]: this.#last },
+          unchanged: { [fenceKey]: this.#fence, [lastKey]: this.#last },
           write,
           otherwiseRead: `${prefix}/wanted/`,
         });
@@ -209,9 +214,10 @@ export class EtcdControlPlane {
           if (outcome === undefined) throw new Refused(refusal);
           return outcome.result;
         }
+
         this.#replaceDesiredState(response.found);
-        const done = response.found.find(({ key }) => key === last)?.value ?? '';
-        if (tried.has(done)) return tried.get(done) as Result;
+        const appliedId = response.found.find(({ key }) => key === lastKey)?.value ?? '';
+        if (tried.has(appliedId)) return tried.get(appliedId) as Result;
         failure = 'other writers kept winning';
         failures = 0;
         const nowMs = performance.now();

@@ -581,6 +581,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
   const { configuration, budget, hosts: claimed, origin, rollbackTo, ...wanted } = rest;
   if (budget) rows.putBudget(db, { app: request.app, ...budget });
   const last = rows.planRow(db, request.app);
+
   const wantedHosts = claimed ?? rows.pendingDeployment(db, request.app)?.hosts ?? null;
   refuseTakenHosts(db, request.app, claimed ?? [], takesHosts);
   // A serving app keeps its current hosts until the deployment succeeds. This includes hosts that
@@ -589,6 +590,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
   const isFree = (claim: HostClaim): boolean =>
     !rows.planRows(db).some(({ app, hosts }) => app !== request.app && hasClaim(hosts, claim));
   const hosts = (isKept ? last?.hosts : wantedHosts?.filter(isFree)) ?? [];
+
   const ties = wantedTies ?? last?.ties ?? {};
   const tied = Object.keys(ties).length > 0 && { ties };
   const isRestart =
@@ -605,6 +607,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
     ...(hosts.length > 0 && { hosts }),
     ...tied,
   };
+
   if (dataOn !== undefined) pinData(db, plan, dataOn);
   const room = readCapacity(db);
   const placement = room.place(plan, true);
@@ -615,6 +618,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
       'MESH_ERR_FABRIC_FULL',
       `Publishing ${plan.app} needs ${growth} more slots, but the mesh has only ${room.slotsFree()} left.`,
     );
+
   endPending(db, request.app, 'superseded', nowMs);
   const before = rows.configurationRow(db, plan.app, last?.restart ?? 0);
   const settings = configuration ?? before;
@@ -628,11 +632,13 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
     rollback: rollbackTo === undefined ? undefined : earlierSettings(db, plan.app, rollbackTo),
   });
   if (link) changes.push(link);
+
   if (isRestart && (settings ?? tied))
     rows.putConfiguration(db, plan.app, plan.restart, { ...(settings ?? NO_SETTINGS), ...tied });
   rows.putPlan(db, plan);
   const details = { hosts: wantedHosts, origin: originOf(db, plan, origin), changes };
   rows.putDeployment(db, pendingFor(plan, details, nowMs));
+
   settleSlots(db, room, plan, placement.slots);
   rows.permitAll(db, plan.app, FIRST_PERMISSION[plan.strategy]);
   rebalance(db);

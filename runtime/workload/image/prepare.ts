@@ -87,6 +87,7 @@ export async function prepareImage(
   signal: AbortSignal,
 ): Promise<Omit<PreparedFiles, 'settings'>> {
   await assertImageRuns(image.architecture, paths.instances);
+
   const folder = await realpath(join(paths.instances, instance));
   // Versions share nothing, so that a package cannot claim an image that it does not contain.
   const unpacked = join(imagesIn(paths.instances), unpackedName(digest, app));
@@ -94,6 +95,7 @@ export async function prepareImage(
   // Create the link first, so that the image is not pruned as unused.
   await symlink(rootfs, join(folder, LOWER));
   await unpackImage(pool, { app, files, folder: unpacked }, signal);
+
   const { env, cwd, seeds, ...contents } = await inspectImage(
     app,
     'image',
@@ -101,6 +103,7 @@ export async function prepareImage(
     { pool },
   );
   const { home: HOME, ...user } = contents.user;
+
   const root = imageRoot();
   if (root === null && user.uid !== 0 && manifest.identity === 'required')
     throw imageError(
@@ -113,11 +116,13 @@ export async function prepareImage(
     await chown(folder, 0, root + user.uid);
     await chmod(folder, 0o751);
   }
+
   const volumes = manifest.data
     ? await serialized(join(paths.data, app), () =>
         prepareVolumes(paths, app, { seeds, user }, signal),
       )
     : [];
+
   const [command = '', ...args] = [...image.entrypoint, ...manifest.runtime.args];
   return {
     command,

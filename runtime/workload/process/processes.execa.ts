@@ -95,8 +95,10 @@ export function createProcesses(options: ProcessesOptions): Processes {
   const prlimit = canMark() ? programOnPath('prlimit') : null;
   const memory = new MemoryWatch(clock);
   const { groups = findControlGroups(), pool } = options;
+
   const isOver = (identity: ProcessIdentity): boolean =>
     memory.isOver(identity) || (groups?.isOverMemory(identity.token) ?? false);
+
   const reap = async (identity: ProcessIdentity): Promise<number> => {
     if (confirm(identity) !== null) return 0;
     stops.cancel(identity);
@@ -109,6 +111,7 @@ export function createProcesses(options: ProcessesOptions): Processes {
       await pause(clock, REMOVE_PAUSE_MS);
     return Math.max(killed, others);
   };
+
   const starts = createStartQueue(clock);
   return {
     starts: { ...starts, enter: (...all) => (preloadExeca(), starts.enter(...all)) },

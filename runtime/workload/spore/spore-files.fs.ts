@@ -345,10 +345,12 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       await remove(instance);
       const nodeOptions = await ensureBoundary(instances);
       const destDir = join(instances, instance);
+
       const { ties, version, image, dataName, ofApp } = await resolve({ app, digest, restart });
       const installed = await installFiles(options, version, { destDir, user: ofApp, signal });
       const { cwd, names, files, own } = installed;
       const manifest = manifestFor(app, installed.manifest, ties);
+
       if (image) {
         const { portOf = () => Promise.resolve(0) } = options;
         const wanted = {
@@ -366,37 +368,41 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
         secretFiles.write({ app, instance }, RUNC_CONFIG, '');
         return { ...prepared, settings: await launchSettings.keep(instance, digest, manifest) };
       }
+
       const user = ofApp !== null && manifest.security.root === true ? ROOT : ofApp;
       if (user !== null && user !== ROOT) await assertReachable(paths);
       await makeFolders(destDir, app, user);
       const data = manifest.data === true ? await ensureData(paths, dataName, user) : null;
       const socket = usesSocket(manifest) ? sockets.prepare(instance, user) : null;
       const hosts = await hostsFor(instances, user);
+
       const placeholders = {
         ...names,
         ...(data && { [DATA_PLACEHOLDER]: data.to }),
         ...(socket && { [SOCKET_PLACEHOLDER]: socket }),
       };
-      const named = (text: string): string =>
+      const expand = (text: string): string =>
         Object.entries(placeholders).reduce(
           (all, [name, value]) => all.replaceAll(name, value),
           text,
         );
+
       const { command, args } = manifest.runtime;
       const PATH =
         manifest.integrity.files &&
         (await inspect(app, 'pathWithNode', [files, manifest.runtime], { pool }));
       const env: Record<string, string> = { ...manifest.runtime.env, ...(PATH && { PATH }) };
+
       return {
         settings: await launchSettings.keep(instance, digest, manifest),
-        command: named(command),
-        args: args.map(named),
+        command: expand(command),
+        args: args.map(expand),
         env: {
           HOME: homeOf(destDir),
           TMPDIR: tempOf(destDir),
           LANG: 'C.UTF-8',
-          ...Object.fromEntries(Object.entries(env).map(([name, value]) => [name, named(value)])),
-          NODE_OPTIONS: [nodeOptions, named(env['NODE_OPTIONS'] ?? '')].join(' ').trim(),
+          ...Object.fromEntries(Object.entries(env).map(([name, value]) => [name, expand(value)])),
+          NODE_OPTIONS: [nodeOptions, expand(env['NODE_OPTIONS'] ?? '')].join(' ').trim(),
           ...(data && { MESH_DATA_DIR: data.to }),
           ...(data && dataName !== app && { MESH_DATA_NAME: dataName }),
         },

@@ -43,16 +43,17 @@ export const run: Run = async (invocation) => {
     out.note(`${duration(Date.now() - lastOverload.atMs)} ago: ${lastOverload.message}`);
   await noteFailingChannels(control, out);
   if (app === undefined) await noteBackup(control, out);
-  const request = app === undefined ? control.apps() : control.status(app).then((one) => [one]);
-  const [found, disks, problems] = await Promise.all([
+  const request =
+    app === undefined ? control.apps() : control.status(app).then((status) => [status]);
+  const [statuses, disks, problems] = await Promise.all([
     withServerWarnings(invocation, request),
     disksOf(control),
     actorProblemsOf(control, app),
   ]);
-  const apps = found.map((one) => ({
-    ...one,
-    ...(disks.has(one.app) && { disk: disks.get(one.app) }),
-    ...(problems.has(one.app) && { actorProblems: problems.get(one.app) }),
+  const apps = statuses.map((status) => ({
+    ...status,
+    ...(disks.has(status.app) && { disk: disks.get(status.app) }),
+    ...(problems.has(status.app) && { actorProblems: problems.get(status.app) }),
   }));
   const [status] = apps;
   if (app === undefined || status === undefined) return listApps(out, apps);
@@ -69,7 +70,7 @@ async function actorProblemsOf(control: ControlClient, app: string | undefined) 
     if (codeOf(error) === 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') return [];
     throw error;
   });
-  return Map.groupBy(problems, (one) => one.app);
+  return Map.groupBy(problems, (problem) => problem.app);
 }
 
 async function noteBackup(control: ControlClient, out: Output): Promise<void> {
@@ -186,7 +187,7 @@ const formatEvent = (
 
 function formatStatus(status: StatusView, nowMs: number): string {
   const { plan, instances, slots, deployments, lastEnd, lastFailure, certificates = [] } = status;
-  const hasCertificates = hasIdentities(instances);
+
   const parts = [
     `${status.app}: ${formatAppState(status.state)}${status.why === null ? '' : ` (${status.why})`}`,
     `generation ${String(plan.generation)}, version ${plan.version}, ` +
@@ -198,34 +199,9 @@ function formatStatus(status: StatusView, nowMs: number): string {
     parts.push(`actors: ${text}. See: ${command}`);
   if (plan.hosts) parts.push(`hosts: ${plan.hosts.map(formatClaim).join(', ')}`);
   if (status.disk) parts.push(formatDisk(status.disk));
-  if (instances.length > 0)
-    parts.push(
-      '',
-      table(
-        [
-          'instance',
-          'node',
-          'role',
-          'state',
-          'pid',
-          'port',
-          'restarts',
-          'age',
-          ...(hasCertificates ? ['certificate'] : []),
-        ],
-        instances.map((row) => [
-          row.instance,
-          row.node,
-          row.role,
-          row.state,
-          row.pid ?? '-',
-          row.port ?? (row.socket === undefined ? '-' : 'socket'),
-          row.restarts,
-          age(row.since, nowMs),
-          ...(hasCertificates ? [formatIdentity(row, nowMs)] : []),
-        ]),
-      ),
-    );
+
+  if (instances.length > 0) parts.push('', formatInstances(instances, nowMs));
+
   const failing = slots.filter(({ reason }) => reason !== null);
   if (failing.length > 0) parts.push('', ...failing.flatMap(formatProblem));
   // An older runtime may still be running; it omits `lastEnd` and `lastFailure`.
@@ -233,34 +209,55 @@ function formatStatus(status: StatusView, nowMs: number): string {
     const message = lastEnd.reason?.message ?? '';
     parts.push('', formatEvent('restart', { ...lastEnd, message }, nowMs));
   }
+
   if (certificates.length > 0)
-    parts.push('', ...certificates.map((one) => formatCertificate(one, nowMs)));
+    parts.push('', ...certificates.map((certificate) => formatCertificate(certificate, nowMs)));
   if (lastFailure) parts.push('', formatEvent('failed request', lastFailure, nowMs));
-  if (deployments.length > 0)
-    parts.push(
-      '',
-      table(
-        [
-          'generation',
-          'version',
-          'digest',
-          'outcome',
-          'age',
-          ...(status.disk ? ['disk'] : []),
-          'reason',
-        ],
-        deployments
-          .slice(0, RECENT_DEPLOYMENTS)
-          .map((row) => [
-            row.generation,
-            row.version,
-            shortDigest(row.digest),
-            row.outcome,
-            age(row.startedAtMs, nowMs),
-            ...(status.disk ? [byteCount(versionBytes(status.disk, row.digest))] : []),
-            row.reason?.message ?? '',
-          ]),
-      ),
-    );
+  if (deployments.length > 0) parts.push('', formatDeployments(status, nowMs));
   return parts.join('\n');
+}
+
+function formatInstances(instances: AppStatus['instances'], nowMs: number): string {
+  const hasCertificates = hasIdentities(instances);
+  return table(
+    [
+      'instance',
+      'node',
+      'role',
+      'state',
+      'pid',
+      'port',
+      'restarts',
+      'age',
+      ...(hasCertificates ? ['certificate'] : []),
+    ],
+    instances.map((row) => [
+      row.instance,
+      row.node,
+      row.role,
+      row.state,
+      row.pid ?? '-',
+      row.port ?? (row.socket === undefined ? '-' : 'socket'),
+      row.restarts,
+      age(row.since, nowMs),
+      ...(hasCertificates ? [formatIdentity(row, nowMs)] : []),
+    ]),
+  );
+}
+
+function formatDeployments({ deployments, disk }: StatusView, nowMs: number): string {
+  return table(
+    ['generation', 'version', 'digest', 'outcome', 'age', ...(disk ? ['disk'] : []), 'reason'],
+    deployments
+      .slice(0, RECENT_DEPLOYMENTS)
+      .map((row) => [
+        row.generation,
+        row.version,
+        shortDigest(row.digest),
+        row.outcome,
+        age(row.startedAtMs, nowMs),
+        ...(disk ? [byteCount(versionBytes(disk, row.digest))] : []),
+        row.reason?.message ?? '',
+      ]),
+  );
 }

@@ -69,27 +69,33 @@ export function planSetup(facts: ServerFacts, options: SetupOptions): SetupPlan 
   const program =
     facts.package === null ? facts.current && versionOf(facts.current) : facts.package;
   checkProgram(facts, options, program);
+
   const isInstalled = program === version && !options.isReplaced;
-  const ready = facts.releases.findLast((one) => versionOf(one) === version) ?? null;
-  const switchTo = isInstalled || options.isReplaced ? null : ready;
+  const unpacked = facts.releases.findLast((release) => versionOf(release) === version) ?? null;
+  const switchTo = isInstalled || options.isReplaced ? null : unpacked;
   const isSent = !isInstalled && switchTo === null;
   checkDiskSpace(facts, options, isSent);
+
   const settings = changedSettings(facts.settings, options);
   const result = parseSettings(settings);
   checkPorts(facts, options, result);
-  const areNew = settings !== facts.settings;
-  const runsIt = facts.package !== null || facts.start.includes(`${RELEASES}/${facts.current}/`);
+
+  const hasNewSettings = settings !== facts.settings;
+  const runsCurrent =
+    facts.package !== null || facts.start.includes(`${RELEASES}/${facts.current}/`);
   const isRunning = facts.isServing && facts.isAtBoot;
-  const isOutdated = !isInstalled || areNew || !runsIt || facts.isPending;
+  const isOutdated = !isInstalled || hasNewSettings || !runsCurrent || facts.isPending;
   const service =
     !options.hasService || (isRunning && !isOutdated) ? null : isRunning ? 'renew' : 'install';
   const rule = facts.root === 'password' && !facts.hasSudoRule;
-  const changes: (readonly [string, string])[] = [];
+
   const canInstall = (tool: Tool) =>
     !isFromDistribution(tool) ||
     (facts.packageManager !== null && !facts.unavailableTools.includes(tool));
   const chosen = facts.missingTools.filter((tool) => options.tools?.includes(tool));
   const tools = chosen.filter(canInstall);
+
+  const changes: (readonly [string, string])[] = [];
   for (const { name, purpose } of tools) changes.push([name, `is installed; it ${purpose}`]);
   if (!isInstalled) {
     const size = isSent ? 'with a bundled Node' : 'already on the server';
@@ -98,7 +104,7 @@ export function planSetup(facts: ServerFacts, options: SetupOptions): SetupPlan 
   }
   if (!facts.isCommandManaged && facts.package === null)
     changes.push([COMMAND, 'links to that release']);
-  if (areNew) changes.push([SYSTEM_CONFIG, formatSettings(result)]);
+  if (hasNewSettings) changes.push([SYSTEM_CONFIG, formatSettings(result)]);
   if (service === 'install')
     changes.push([
       'mesh.service',
@@ -117,6 +123,7 @@ export function planSetup(facts: ServerFacts, options: SetupOptions): SetupPlan 
       `${facts.user} may run \`mesh\` as root without a password, because later commands cannot prompt for one`,
     ]);
   if (changes.length > 0) checkRoot(facts, options);
+
   return {
     changes,
     notes: [
@@ -133,7 +140,7 @@ export function planSetup(facts: ServerFacts, options: SetupOptions): SetupPlan 
     offered: options.tools === undefined ? facts.missingTools.filter(canInstall) : [],
     platform: isSent ? facts.platform : null,
     switchTo,
-    settings: areNew ? settings : null,
+    settings: hasNewSettings ? settings : null,
     service,
     rule,
     result,

@@ -103,14 +103,17 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
   const settings = await invocation.settings();
   const { home } = invocation;
   const { port, onRuntimeDeath, rootApps, nodeCapacity, log, adminPort, allowedHosts } = settings;
+
   checkListen(settings);
   // Check now, while the previous runtime is still serving.
   if (predecessor !== null) checkCertificateFiles(settings.edge.certificateFiles, true);
   await checkApp(invocation);
+
   const logger = createLogger({ level: log });
   // During an upgrade, the previous runtime has already deployed the app.
   let isDeployed = invocation.args['app'] === undefined || predecessor !== null;
   const allowSend = options['allowSend'] === true;
+
   return serve({
     mesh: {
       home,
@@ -137,6 +140,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
       await remember(invocation, isManaged()).catch((error: unknown) =>
         out.note(`Cannot save the options for the next start: ${String(error)}`),
       );
+
       if (out.json) out.data({ ...info, adminUrl }, () => '');
       out.note(
         `The mesh serves at ${info.edgeUrl}, with its state in ${info.home}.${isManaged() ? '' : ' Press Ctrl-C to stop it.'}`,
@@ -148,6 +152,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
       if (peer !== undefined)
         out.note(`Gossip peer: ${peer.peerId}, relay: ${relayInUse(peer.relays)?.url ?? 'none'}.`);
       if (adminUrl !== null) out.note(`Metrics at ${adminUrl}/metrics.`);
+
       // `onServing` runs again after a failed upgrade.
       if (!isDeployed) deploy(invocation, signal);
       isDeployed = true;
