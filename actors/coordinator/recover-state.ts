@@ -18,7 +18,7 @@ import type { Secret } from './secret.ts';
 
 /** Whether the in-memory state is behind the history. */
 export const isRecoveryNeeded = ({ cell }: Pick<CoordinatorPorts, 'cell'>): boolean =>
-  ['recovering', 'stale'].includes(cell.published.status);
+  cell.published.status === 'recovering' || cell.published.status === 'stale';
 
 /**
  * Recovers from one peer. Rejects with MESH_ERR_COORDINATOR_PEER_REFUSED, _WRONG_SEED,

@@ -82,7 +82,9 @@ const canContinueAlone = ({ behind, failure }: RecoveryContext): boolean =>
 /** Trying another peer only helps if this peer caused the failure. */
 const canAskNext = (result: RecoveryResult): boolean =>
   result.type === 'failed' &&
-  ['peer_refused', 'wrong_seed', 'state_changed'].includes(result.reason);
+  (result.reason === 'peer_refused' ||
+    result.reason === 'wrong_seed' ||
+    result.reason === 'state_changed');
 
 const outcomeOf = (result: RecoveryResult): Partial<RecoveryContext> =>
   result.type === 'recovered'

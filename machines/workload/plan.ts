@@ -2,6 +2,7 @@
  * The control plane's records: desired state (budgets, plans), placement (agents, slots) and
  * progress (slot reports, deployments). All are plain JSON. Times are wall-clock milliseconds.
  */
+import { everyCase } from '../kernel/every-case.ts';
 import type { Digest } from '../kernel/ids.ts';
 
 /** An app's total resource allowance in steady state, across all agents. 0 means no limit. */
@@ -114,6 +115,7 @@ export type Change =
  * singletons.
  */
 export type Strategy = 'blue_green' | 'stop_first';
+export const STRATEGIES = everyCase<Strategy>()('blue_green', 'stop_first');
 
 /**
  * Identifies what an instance runs. Incrementing `restart` forces a replacement, and each `restart`

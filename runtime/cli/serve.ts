@@ -2,6 +2,7 @@
 import { AGENTS, instancesPath } from '../../actors/workload/paths.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { systemClock } from '../system/clock.system.ts';
+import type { AppState } from '../workload/instance-view.types.ts';
 import { createProcesses } from '../workload/process/processes.execa.ts';
 import { serveControl } from '../mesh/control/server.ts';
 import type { Edge } from '../edge/edge.ts';
@@ -46,7 +47,15 @@ export interface ServeOptions {
 }
 
 /** App states that make /readyz fail, because the app does not match its plan. */
-const NOT_READY = new Set(['deploying', 'degraded', 'crash_looping', 'failed']);
+const IS_READY: Readonly<Record<AppState, boolean>> = {
+  running: true,
+  scheduled: true,
+  stopped: true,
+  deploying: false,
+  degraded: false,
+  crash_looping: false,
+  failed: false,
+};
 
 /** Time allowed for in-flight requests once another runtime accepts new ones. */
 const DRAIN_MS = 300_000;
@@ -297,7 +306,7 @@ async function waitForExit(mesh: Mesh, options: ServeOptions, signals: Signals):
 const adminOf = (mesh: Mesh): AdminSource => ({
   metrics: () => mesh.metrics(),
   notReady: async () => {
-    const notReady = (await mesh.apps()).filter(({ state }) => NOT_READY.has(state));
+    const notReady = (await mesh.apps()).filter(({ state }) => !IS_READY[state]);
     return notReady.length === 0
       ? null
       : notReady.map(({ app, state }) => `${app} is ${state}`).join(', ');

@@ -8,7 +8,7 @@ import { CodedError } from '../../machines/kernel/coded-error.ts';
 import { pasteHintFor } from '../../machines/kernel/pasted.ts';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { nearest } from '../../machines/kernel/did-you-mean.ts';
-import type { HostClaim } from '../../machines/workload/plan.ts';
+import { STRATEGIES, type HostClaim } from '../../machines/workload/plan.ts';
 import { APP_INSTANCES_MAX } from '../mesh/control/operations.ts';
 import { savedText } from '../system/saved-text.ts';
 import { hostClaimSchema, nameSchema, variables } from '../workload/fabric/arguments.schema.ts';
@@ -98,7 +98,7 @@ const appSchema = z.looseObject({
       PROCESSES_FORM,
     )
     .optional(),
-  strategy: z.enum(['blue_green', 'stop_first']).optional(),
+  strategy: z.enum(STRATEGIES).optional(),
   env,
   secrets,
   secretsFrom: z

@@ -10,6 +10,7 @@ import { AppLog } from '../workload/logs/app-log.ts';
 import { limitedControl } from './access/limited-control.ts';
 import { readUsers } from './access/users.ts';
 import { activeUser } from './access/revocation.ts';
+import type { TroubleKind } from './alerts/incidents.ts';
 import { watchApps } from './apps/app-changes.ts';
 import type { MeshParts } from './compose.ts';
 import type { JobRun, MeshControl } from './control/mesh-control.ts';
@@ -125,7 +126,7 @@ async function membersOf({ server, servers, fabric }: MeshParts): Promise<Server
 }
 
 /** The dashboard already shows these incidents as app states. */
-const SHOWN_BY_APPS: ReadonlySet<string> = new Set(['crash', 'deployment']);
+const SHOWN_BY_APPS: ReadonlySet<TroubleKind> = new Set(['crash', 'deployment']);
 
 /** Lists the open incidents and the failing alert channels. */
 function incidentLines({ troubles: incidents, receivers: channels }: NoticesView): ProblemLine[] {

@@ -1,8 +1,10 @@
 /** Gives a command access to a peer's API, whether or not the peer is running. */
 import { existsSync } from 'node:fs';
 import type * as zod from 'zod';
+import type { FeedKind } from '../../../actors/gossip/ports/peer-store.ts';
 import { BODY_BYTES_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { everyCase } from '../../../machines/kernel/every-case.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { isListening } from '../../system/socket/is-listening.ts';
 import type { Operation, SocketApi } from '../../system/socket/operation.ts';
@@ -10,7 +12,7 @@ import { connectSocket } from '../../system/socket/socket-client.ts';
 import { peerError } from '../errors.ts';
 import { MESSAGES_MAX } from './find.ts';
 import { createPeerApi } from './peer-api.ts';
-import type { PeerApi, RunningPeer } from './peer-control.ts';
+import type { GroupRequest, PeerApi, RunningPeer } from './peer-control.ts';
 import { peerPaths, ensurePeerFolder, openOwnKeys } from './peer-home.ts';
 
 /** Another command locks the store for milliseconds, and a starting peer for about a second. */
@@ -164,7 +166,9 @@ export const PEER_API: SocketApi<RunningPeer> = {
       input: (z) =>
         z.strictObject({
           name: ref(z),
-          change: z.enum(['create', 'invite', 'join', 'rotate', 'leave']),
+          change: z.enum(
+            everyCase<GroupRequest['change']>()('create', 'invite', 'join', 'rotate', 'leave'),
+          ),
           peer: ref(z).exactOptional(),
         }),
     }),
@@ -184,7 +188,7 @@ export const PEER_API: SocketApi<RunningPeer> = {
           isUnread: z.boolean().exactOptional(),
           search: z.string().max(SEARCH_CHARS_MAX).exactOptional(),
           from: ref(z).exactOptional(),
-          kind: z.enum(['public', 'direct', 'group']).exactOptional(),
+          kind: z.enum(everyCase<FeedKind>()('public', 'direct', 'group')).exactOptional(),
           group: ref(z).exactOptional(),
         }),
     }),

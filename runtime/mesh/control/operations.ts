@@ -3,6 +3,7 @@
  */
 import type * as zod from 'zod';
 import { isDigest, isName } from '../../../machines/kernel/ids.ts';
+import { STRATEGIES } from '../../../machines/workload/plan.ts';
 import { isInternal } from '../../../supervisor/delivery/commands.ts';
 import type { Operation, SocketApi } from '../../system/socket/operation.ts';
 import { TAIL_LINES_MAX } from '../../workload/logs/log-tail.ts';
@@ -241,7 +242,7 @@ export const MESH_API: SocketApi<MeshControl> = {
             digest: z.string().refine(isDigest, 'a digest must be 64 lower-case hex digits'),
             min: count(z).optional(),
             max: count(z).optional(),
-            strategy: z.enum(['blue_green', 'stop_first']).optional(),
+            strategy: z.enum(STRATEGIES).optional(),
             env: variables(z).optional(),
             variables: variables(z).optional(),
             onlyData: z.array(z.string()).optional(),

@@ -1,5 +1,6 @@
 /** The control API for app volumes and backups. */
 import type * as zod from 'zod';
+import { everyCase } from '../../../machines/kernel/every-case.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import type { OperationsOf } from '../../system/socket/operation.ts';
 import type { ReplacedData } from '../../workload/data/replaced.ts';
@@ -118,7 +119,7 @@ export const DATA_OPERATIONS = {
     input: (z) =>
       ofApp(z).extend({
         id: z.string().regex(/^[0-9a-f]{16}$/),
-        step: z.enum(['stage', 'swap', 'drop']),
+        step: z.enum(everyCase<ImportStep['step']>()('stage', 'swap', 'drop')),
       }),
   },
   initData: {

@@ -232,8 +232,8 @@ async function restartMesh(
     // The socket does not respond while one runtime hands over to the next.
     const [info] = await Promise.allSettled([control.info()]);
     if (info.status === 'fulfilled' && info.value.pid === pid) {
-      const failing = (await control.apps()).filter(({ state }) =>
-        ['deploying', 'degraded', 'crash_looping'].includes(state),
+      const failing = (await control.apps()).filter(
+        ({ state }) => state === 'deploying' || state === 'degraded' || state === 'crash_looping',
       );
       const reasons = Object.fromEntries(failing.map((one) => [one.app, reasonOf(one)]));
       if (failing.length === 0 || isLate) return reasons;

@@ -3,21 +3,24 @@
  * lost.
  */
 import { z } from 'zod';
+import { everyCase } from '../../../machines/kernel/every-case.ts';
 import { isDigest, isName, type Digest } from '../../../machines/kernel/ids.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
-import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
-import type {
-  Budget,
-  Configuration,
-  ConfigurationChange,
-  Endpoint,
-  HostClaim,
-  AgentCapacity,
-  Origin,
-  Permission,
-  PlanRequest,
-  Reason,
-  SlotReport,
+import type { InstanceRecord, InstanceRole } from '../../../machines/workload/instance-record.ts';
+import {
+  STRATEGIES,
+  type AgentCapacity,
+  type Budget,
+  type Configuration,
+  type ConfigurationChange,
+  type Endpoint,
+  type HostClaim,
+  type Origin,
+  type Permission,
+  type PlanRequest,
+  type Reason,
+  type SlotReport,
+  type SlotState,
 } from '../../../machines/workload/plan.ts';
 import { ENDPOINTS_MAX, SLOTS_PER_APP_MAX } from './limits.ts';
 
@@ -137,7 +140,7 @@ const processSchema = z.strictObject({
   app: nameSchema,
   min: z.int().min(0).max(SLOTS_PER_APP_MAX),
   max: z.int().min(0).max(SLOTS_PER_APP_MAX),
-  strategy: z.enum(['blue_green', 'stop_first']),
+  strategy: z.enum(STRATEGIES),
 });
 
 export const planRequestSchema: z.ZodType<PlanRequest> = processSchema
@@ -199,24 +202,26 @@ export const permitSchema = z
     generation: generationSchema,
     // Assignments and reports are accepted as slots. Their other fields are ignored.
     slots: z.array(z.object(slotFields)).max(SLOTS_PER_APP_MAX),
-    permission: z.enum(['hold', 'launch', 'serve'] satisfies Permission[]),
+    permission: z.enum(everyCase<Permission>()('hold', 'launch', 'serve')),
   })
   .refine(({ app, slots }) => slots.every((slot) => slot.app === app), 'all slots must be of app');
 
 export const slotReportSchema: z.ZodType<SlotReport> = z.strictObject({
   ...slotFields,
   generation: generationSchema,
-  state: z.enum([
-    'pending',
-    'launching',
-    'candidate_ready',
-    'serving',
-    'backing_off',
-    'crash_looping',
-    'failed',
-    'draining',
-    'stopped',
-  ]),
+  state: z.enum(
+    everyCase<SlotState>()(
+      'pending',
+      'launching',
+      'candidate_ready',
+      'serving',
+      'backing_off',
+      'crash_looping',
+      'failed',
+      'draining',
+      'stopped',
+    ),
+  ),
   reason: reasonSchema.nullable(),
   restarts: z.int().min(0),
   updatedAtMs: timeSchema,
@@ -264,7 +269,7 @@ export const instanceRecordSchema: z.ZodType<InstanceRecord> = z.strictObject({
   digest: digestSchema,
   restart: z.int().min(0),
   version: text,
-  role: z.enum(['active', 'candidate', 'retired']),
+  role: z.enum(everyCase<InstanceRole>()('active', 'candidate', 'retired')),
   token: text,
   process: z
     .strictObject({ pid: z.int().min(1), startTicks: z.int().min(0), bootId: text, token: text })

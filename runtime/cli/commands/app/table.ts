@@ -1,4 +1,5 @@
 /** The commands that deploy, inspect and configure apps. */
+import { STRATEGIES } from '../../../../machines/workload/plan.ts';
 import type { CommandSpec, OptionSpec } from '../../command.ts';
 
 export const APP = { name: '<app>', summary: 'name of the app' };
@@ -41,7 +42,7 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
       {
         flags: '--strategy <strategy>',
         summary: 'how to replace running instances (default: unchanged, or blue_green)',
-        choices: ['blue_green', 'stop_first'],
+        choices: STRATEGIES,
       },
       {
         flags: '--host <name>',
