@@ -148,6 +148,17 @@ describe('mesh', () => {
     ]);
   });
 
+  it.each([
+    [{ state: 'failed', why: 'Reworded.', whyCode: 'run_failed' }, /mesh job run hello/],
+    [{ state: 'failed', why: 'The run of noon failed.' }, /mesh job run hello/],
+    [{ state: 'degraded', why: 'Reworded.', whyCode: 'volume_unavailable' }, /^$/],
+  ])('chooses the advice for the status %j', async (verdict, advice) => {
+    const fake = createFakeMesh();
+    const status = { ...(await fake.status('hello')), ...verdict };
+    await using at = await world({ ...fake, status: async () => status });
+    expect((await at.mesh('status', 'hello')).stderr).toMatch(advice);
+  });
+
   it('lists all apps if status is given no app', async () => {
     await using at = await world();
     await at.mesh('run', 'another', DIGEST_2);

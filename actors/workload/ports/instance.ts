@@ -60,7 +60,7 @@ export interface ActorFiles {
   report(instance: string): Promise<{
     readonly isChecking?: boolean;
     readonly refusal?: string;
-    /** The code of the refusal. Earlier libraries report none. */
+    /** The code of the refusal. Absent for misfits, and with an earlier library. */
     readonly finding?: RefusalCode;
     readonly warning?: string;
   } | null>;

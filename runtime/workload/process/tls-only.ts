@@ -1,4 +1,5 @@
 /** Finds out whether a port that does not answer plain HTTP expects TLS. */
+import { connect } from 'node:tls';
 import type { ProbeRequest } from '../../../actors/workload/ports/process.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
@@ -12,10 +13,7 @@ const PORTS_MAX = 1_024;
 
 /** Nothing is sent after the handshake, so the certificate does not matter. */
 function shakesHands({ host = '127.0.0.1', port, timeoutMs }: ProbeRequest): Promise<boolean> {
-  // Commands import this module only for its message.
-  const socket = process
-    .getBuiltinModule('node:tls')
-    .connect({ host, port, rejectUnauthorized: false });
+  const socket = connect({ host, port, rejectUnauthorized: false });
   const deadline = setTimeout(() => socket.destroy(), timeoutMs);
   return new Promise<boolean>((resolve) => {
     socket.on('secureConnect', () => resolve(true));

@@ -127,6 +127,16 @@ describe('untilSuccessorTakesOver', () => {
 });
 
 describe('the report of a trial', () => {
+  it.each([
+    ['stranded', 'stranded'],
+    ['data_missing', undefined],
+  ])('passes on the finding %s as %s', async (finding, expected) => {
+    const { trials, start } = await trialWorld();
+    const file = await start('hello-1');
+    writeFileSync(`${file}.report`, JSON.stringify({ state: 'refused', message: 'No.', finding }));
+    expect(await trials.report('hello-1')).toEqual({ refusal: 'No.', finding: expected });
+  });
+
   it('is ignored if it is malformed, too long, a symlink or a pipe', async () => {
     const { trials, start } = await trialWorld();
     const file = await start('hello-1');

@@ -1,7 +1,7 @@
 /** What all checks of a release share: the trial's files, `MESH_ACCEPT` and the refusal. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { pause } from '../../../../machines/kernel/clock.ts';
-import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage, type CodedError } from '../../../../machines/kernel/coded-error.ts';
 import type { Logger, Tree, TreeOptions } from '../../../../supervisor/index.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 
@@ -16,7 +16,17 @@ const REFUSED = 'MESH_ERR_CLUSTER_RELEASE_REFUSED';
 export const shortened = (text: string): string =>
   text.length > MESSAGE_CHARS_MAX ? `${text.slice(0, MESSAGE_CHARS_MAX - 1)}…` : text;
 
-export const refusal = (message: string, more: Parameters<typeof clusterError>[2]) =>
+interface RefusalOptions {
+  readonly hint?: string;
+  readonly details: {
+    readonly path: string;
+    readonly problems?: readonly string[];
+    /** `mesh` chooses its advice by this code. It is absent for actors that do not fit. */
+    readonly finding?: 'stranded' | 'orphans' | 'unkept';
+  };
+}
+
+export const refusal = (message: string, more: RefusalOptions) =>
   clusterError(REFUSED, shortened(message), more);
 
 /** `MESH_ACCEPT` is a list with commas, in which `misfits` accepts every finding. */
@@ -72,11 +82,11 @@ export async function reportedToMesh<Result>(
   const file = process.env['MESH_TRIAL_FILE'];
   if (!file) return start(logger);
   let warning: string | undefined;
-  const report = (state: string, message?: string): void => {
+  const report = (state: string, message?: string, finding?: unknown): void => {
     try {
       // The refusal of another tree in this process stands.
       if (contentOf(`${file}.report`)?.includes('"refused"') !== true)
-        writeFileSync(`${file}.report`, JSON.stringify({ state, message }));
+        writeFileSync(`${file}.report`, JSON.stringify({ state, message, finding }));
     } catch {
       // A refusal still rejects `startTree`.
     }
@@ -88,7 +98,8 @@ export async function reportedToMesh<Result>(
       return logger?.(entry);
     });
   } catch (error) {
-    if (codeOf(error) === REFUSED) report('refused', errorMessage(error));
+    if (codeOf(error) === REFUSED)
+      report('refused', errorMessage(error), (error as CodedError).details?.['finding']);
     throw error;
   } finally {
     report('passed', warning);

@@ -38,7 +38,10 @@ export async function refuseIfUnkept(file: string): Promise<void> {
   await reportedToMesh(undefined, () => {
     throw refusal(
       `This release does not run the stored actors, because it opens ${path} outside the volume that has this journal. Add "${path}" to "keep" in mesh.json, or open the file in MESH_DATA_DIR.`,
-      { hint: 'To start anyway and leave the journal on the volume, set MESH_ACCEPT=orphans.' },
+      {
+        hint: 'To start anyway and leave the journal on the volume, set MESH_ACCEPT=orphans.',
+        details: { path, finding: 'unkept' },
+      },
     );
   });
 }

@@ -106,7 +106,8 @@ export function refuse(
   const message = `This release cannot run the actors of ${path}: ${problems.join('; ')}.`;
   const cure =
     type === 'stranded' ? ' If they no longer need to finish, set MESH_ACCEPT=stranded.' : '';
-  if (!isAccepted(type)) throw refusal(message + cure, { details: { path, problems } });
+  const details = { path, problems, ...(type === 'stranded' && { finding: type }) };
+  if (!isAccepted(type)) throw refusal(message + cure, { details });
   logger?.({
     level: 'warn',
     message: `${shortened(message)} It starts because MESH_ACCEPT is set.`,

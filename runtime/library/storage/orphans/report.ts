@@ -41,7 +41,7 @@ export function reportOrphans(
   if (isChecked && added[0] && !isAccepted('orphans')) {
     const problems = added.map((orphans) => describe(orphans, formerPaths));
     throw refusal(problems.join(' '), {
-      details: { path: added[0].path, problems },
+      details: { path: added[0].path, problems, finding: 'orphans' },
       hint: 'To start anyway and leave the actors in the journal, set MESH_ACCEPT=orphans.',
     });
   }

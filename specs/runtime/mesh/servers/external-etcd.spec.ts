@@ -1,5 +1,7 @@
 /** @module-tag slow */
+import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
 import { describe, expect, it } from 'vitest';
 import { openExternalEtcd } from '../../../../runtime/mesh/servers/external-etcd.ts';
 import { EtcdClient } from '../../../../runtime/system/etcd/etcd-client.ts';
@@ -18,6 +20,22 @@ const ask = (client: EtcdClient, path: string, body: object): Promise<void> =>
       if (!/already exists|user name is empty/.test(error.message)) throw error;
     });
   });
+
+it.each([
+  [404, 'Not Found', '--enable-grpc-gateway'],
+  [503, 'connection closed', 'clientAuth'],
+  [503, 'etcdserver: no leader', 'mesh.toml'],
+])('an etcd gateway that returns %i (%s) gets a hint', async (status, message, hint) => {
+  await using server = createServer((_, response) =>
+    response.writeHead(status, { connection: 'close' }).end(JSON.stringify({ message })),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+
+  const urls = [`http://127.0.0.1:${server.address().port}`];
+  await expect(openExternalEtcd({ urls })).rejects.toMatchObject({
+    hint: expect.stringContaining(hint),
+  });
+});
 
 describe('an external etcd', needs('etcd'), () => {
   it('is accessed with a user name and password, even after the token has expired', async () => {

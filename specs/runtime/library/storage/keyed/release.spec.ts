@@ -115,6 +115,22 @@ it('the release check finds a rare state among more actors than it has time to c
   expect(log.join()).toContain('time limit');
 });
 
+it('a report names stranded actors by a code, even if its message is cut off', async () => {
+  using folder = scratch();
+  const file = folder.file('trial');
+  const state = 'long'.repeat(250);
+  await placeOrder(shop({ state }));
+  vi.stubEnv('MESH_TRIAL_FILE', file);
+  writeFileSync(file, 'alone');
+
+  await outcomeOf(shop({ state, exit: {} }));
+  expect(JSON.parse(readFileSync(`${file}.report`, 'utf8'))).toEqual({
+    state: 'refused',
+    message: expect.not.stringContaining('MESH_ACCEPT'),
+    finding: 'stranded',
+  });
+});
+
 it('a release follows its trial file, and writes its report next to that file', async () => {
   using folder = scratch();
   const file = folder.file('trial');
