@@ -129,18 +129,20 @@ export function createFeedApp(
 ): Hono<Env> {
   const app = new Hono<Env>();
   protect(app, authenticator);
+
   app.get('/api/peer', async (context) => {
-    const { peerId, publicKey, meshId, relays, groups: all } = await source.info();
-    const peers = (await source.peers()).map((one) => ({
-      peerId: one.peerId,
-      name: one.name,
-      rule: one.rule,
+    const { peerId, publicKey, meshId, relays, groups: allGroups } = await source.info();
+    const peers = (await source.peers()).map((peer) => ({
+      peerId: peer.peerId,
+      name: peer.name,
+      rule: peer.rule,
     }));
-    const groups = all.filter(({ error }) => error === null).map((group) => group.name);
+    const groups = allGroups.filter(({ error }) => error === null).map((group) => group.name);
     const relay = relayInUse(relays) ?? null;
-    const known = { peerId, publicKey, meshId, relay, peers, groups };
-    return context.json(known satisfies FeedPeer);
+    const self = { peerId, publicKey, meshId, relay, peers, groups };
+    return context.json(self satisfies FeedPeer);
   });
+
   app.get('/api/messages', async (context) => {
     const after = Number(context.req.query('after') ?? Number.NaN);
     const query = Number.isSafeInteger(after) && after >= 0 ? { after } : {};
@@ -153,16 +155,18 @@ export function createFeedApp(
       );
     return context.json(await source.messages({ ...query, ...filter.data, limit: PAGE }));
   });
+
   app.post('/api/messages', async (context) => {
     const body = postBody.safeParse(jsonIn(await bodyText(context)));
     if (!body.success)
       return refuse(
         context,
         'MESH_ERR_INSPECT_REQUEST',
-        'The body must be JSON with "text" and at most one of "replyTo", "to" and "group".',
+        'The body must be JSON with "text" and at most peer of "replyTo", "to" and "group".',
       );
     return context.json(await sendMessage(source, body.data), 201);
   });
+
   app.post('/api/read', async (context) => {
     const body = readBody.safeParse(jsonIn(await bodyText(context)));
     if (!body.success)
@@ -173,6 +177,7 @@ export function createFeedApp(
       );
     return context.json(await source.markRead(body.data.row));
   });
+
   app.post('/api/rule', async (context) => {
     const body = ruleBody.safeParse(jsonIn(await bodyText(context)));
     if (!body.success)
@@ -183,6 +188,7 @@ export function createFeedApp(
       );
     return context.json(await source.setRule(body.data));
   });
+
   return withUi(app, pageDir);
 }
 

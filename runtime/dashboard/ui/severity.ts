@@ -20,9 +20,8 @@ const RELAY: Readonly<Record<string, Severity>> = {
 /** Returns the severity of a relay state. Unlisted states are transitional. */
 export const relaySeverity = (state: string): Severity => RELAY[state] ?? 'busy';
 
-/** Uses the outcome of the last session if the state includes one, as in `idle, last done`. */
-export function peerSeverity(line: string): Severity {
-  const [, outcome] = /, last (\w+)$/.exec(line) ?? [];
+/** Rates a peer by its last sync. Older servers send the outcome only as text, as in `idle, last done`. */
+export function peerSeverity(line: string, outcome = /, last (\w+)$/.exec(line)?.[1]): Severity {
   if (outcome !== undefined) return outcome === 'done' ? 'good' : 'bad';
   return line === 'idle' ? 'idle' : 'busy';
 }

@@ -287,6 +287,8 @@ export type AppView = Availability<{
 export interface PeerLine {
   readonly peer: string;
   readonly state: string;
+  /** How the last sync ended, such as `done`. Absent before the first. */
+  readonly outcome?: string;
   readonly address: string | null;
   readonly lastSeenMs: number | null;
 }

@@ -55,6 +55,7 @@ function messageReader(home: string, meshId: string) {
 const peerLine = ({ peerId, name, state, outcome, completedAt }: PeerView): PeerLine => ({
   peer: name ?? peerId,
   state: outcome === null ? state : `${state}, last ${outcome}`,
+  ...(outcome !== null && { outcome }),
   address: null,
   lastSeenMs: completedAt === null ? null : Date.parse(completedAt),
 });

@@ -85,9 +85,10 @@ function Apps({
   const [filter, setFilter] = useState<Filter>('All');
   const [text, setText] = useState('');
   const { table, shown } = useOrder(apps);
-  const found = shown.filter(
+  const matching = shown.filter(
     (app) => FILTERS[filter](app) && app.app.includes(text.trim().toLowerCase()),
   );
+
   return (
     <>
       <div class="title">
@@ -126,6 +127,7 @@ function Apps({
           <kbd>/</kbd>
         </label>
       </div>
+
       {problems.slice(0, PROBLEMS_MAX).map(({ text, command }) => (
         <p key={text} class="trouble">
           <Icon name="warning" />
@@ -134,15 +136,16 @@ function Apps({
         </p>
       ))}
       <Traffic apps={apps} />
+
       <section class="panel" aria-label="Apps">
         {/* The roles are explicit because the card layout on narrow screens removes the implicit ones. */}
         <table class="list-of-apps" role="table" ref={table}>
           <Head servers={servers} />
-          {found.map((app, index) => (
+          {matching.map((app, index) => (
             <AppRow key={app.app} app={app} servers={servers} index={index} />
           ))}
         </table>
-        {found.length === 0 && <p class="foot">No apps match.</p>}
+        {matching.length === 0 && <p class="foot">No apps match.</p>}
         {seesAll.value && (
           <p class="foot">
             Run another app: <code>mesh run NAME ./folder</code>

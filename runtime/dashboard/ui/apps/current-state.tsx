@@ -62,10 +62,12 @@ function Chart({ states, moves, present }: ChartProps) {
     x += width + BOX.gap;
   }
   const width = x - BOX.gap + 2;
+
   const isNext = ({ from, to }: Move): boolean => states.indexOf(to) === states.indexOf(from) + 1;
-  const around = moves.filter((move) => !isNext(move));
+  const detours = moves.filter((move) => !isNext(move));
   const middle = BOX.top + BOX.height / 2;
   const bottom = BOX.top + BOX.height;
+
   const label = (text: string, at: number, y: number) => {
     // The effect's name is omitted because the source state already identifies it.
     const name = eventName(text).replace(/\(.*/s, '');
@@ -76,10 +78,11 @@ function Chart({ states, moves, present }: ChartProps) {
       </text>
     );
   };
+
   return (
     <svg
       class="chart inhabited"
-      viewBox={`0 0 ${width} ${bottom + 8 + around.length * 22}`}
+      viewBox={`0 0 ${width} ${bottom + 8 + detours.length * 22}`}
       style={{ maxWidth: `${Math.min(540, width * 1.15)}px` }}
       aria-hidden="true"
     >
@@ -99,9 +102,12 @@ function Chart({ states, moves, present }: ChartProps) {
           </marker>
         ))}
       </defs>
+
       {moves.map((move) => {
-        const [from, to] = [boxes.get(move.from), boxes.get(move.to)];
+        const from = boxes.get(move.from);
+        const to = boxes.get(move.to);
         if (!from || !to) return null;
+
         const kind = move.to === present ? 'edge near' : 'edge';
         const key = `${move.from} ${move.to}`;
         if (isNext(move)) {
@@ -113,8 +119,10 @@ function Chart({ states, moves, present }: ChartProps) {
             </g>
           );
         }
-        const y = bottom + 16 + around.indexOf(move) * 22;
-        const [start, end] = [from.x + from.width * 0.6, to.x + to.width * 0.4];
+
+        const y = bottom + 16 + detours.indexOf(move) * 22;
+        const start = from.x + from.width * 0.6;
+        const end = to.x + to.width * 0.4;
         return (
           <g key={key} class={kind}>
             <path class="line" d={`M${start} ${bottom}V${y}H${end}V${bottom + 2}`} />
@@ -122,6 +130,7 @@ function Chart({ states, moves, present }: ChartProps) {
           </g>
         );
       })}
+
       {states.map((state) => {
         const box = boxes.get(state);
         return (

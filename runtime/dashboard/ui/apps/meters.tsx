@@ -145,21 +145,31 @@ export function Meters({ view }: { readonly view: Known }) {
   const [range, setRange] = useState<Range>('30 min');
   /** The pointer's position as a fraction of the chart's width. */
   const [pointer, setPointer] = useState<number | null>(null);
+
   const loaded = useTraffic(view.app.app, RANGES[range]);
   const traffic = typeof loaded === 'object' ? loaded : undefined;
   const periods = traffic?.periods ?? [];
   const pointed =
     pointer === null ? undefined : periods[Math.round(pointer * (periods.length - 1))];
+
   const toMs = periods.at(-1)?.fromMs ?? now.value;
   const fromMs = periods[0]?.fromMs ?? toMs - CHART_MS;
   const positionOf = (atMs: number): number =>
     Math.min(100, (100 * (atMs - fromMs)) / (toMs - fromMs));
-  const [last] = view.app.deployments;
-  const mark = pointed ? positionOf(pointed.fromMs) : last ? positionOf(last.startedAtMs) : -1;
-  const all = traffic ? historyMeters(traffic, pointed ?? traffic.total) : liveMeters(view, toMs);
-  const meters = all.filter(
+  const [deployment] = view.app.deployments;
+  const mark = pointed
+    ? positionOf(pointed.fromMs)
+    : deployment
+      ? positionOf(deployment.startedAtMs)
+      : -1;
+
+  const allMeters = traffic
+    ? historyMeters(traffic, pointed ?? traffic.total)
+    : liveMeters(view, toMs);
+  const meters = allMeters.filter(
     ({ name }) => ['web', 'files'].includes(view.app.kind) || !HTTP_METERS.has(name),
   );
+
   return (
     <>
       <div class="ranges">
@@ -180,6 +190,7 @@ export function Meters({ view }: { readonly view: Known }) {
           {typeof loaded === 'string' && loaded}
         </span>
       </div>
+
       <dl class="meters">
         {meters.map(({ name, value, plot }) => (
           <div key={name}>
@@ -196,8 +207,8 @@ export function Meters({ view }: { readonly view: Known }) {
               {plot}
               {mark >= 0 && (
                 <i class="since" style={{ left: `${mark.toFixed(1)}%` }}>
-                  {name === 'restarts' && last && !pointed && mark < 75 && (
-                    <span>{versionOf(last)}</span>
+                  {name === 'restarts' && deployment && !pointed && mark < 75 && (
+                    <span>{versionOf(deployment)}</span>
                   )}
                 </i>
               )}

@@ -64,7 +64,7 @@ const Peer = ({ row }: { readonly row: PeerLine }) => (
       {row.peer.length > 20 ? `${row.peer.slice(0, 12)}…` : row.peer}
     </th>
     <td>
-      <Badge severity={peerSeverity(row.state)} text={row.state} />
+      <Badge severity={peerSeverity(row.state, row.outcome)} text={row.state} />
     </td>
     <td class="mono">{row.address ?? ''}</td>
     <td class="soft">

@@ -42,11 +42,13 @@ function servicesOf({ coordinator, relay, peers }: Known, top: number): readonly
 /** The topology diagram. An unavailable component is dashed and labelled. */
 export function MeshPicture({ view }: { readonly view: Known }) {
   const shown = view.nodes.slice(0, AGENTS_MAX);
-  const hidden = view.nodes.length - shown.length;
-  const lines = hidden > 0 ? [...shown, `and ${hidden} more`] : shown;
+  const hiddenCount = view.nodes.length - shown.length;
+  const lines = hiddenCount > 0 ? [...shown, `and ${hiddenCount} more`] : shown;
+
   const groupHeight = 34 + Math.max(1, lines.length) * AGENT_ROW;
   const height = Math.max(3 * ROW, groupHeight) + 12;
   const middle = height / 2;
+
   const services = servicesOf(view, middle - 1.5 * ROW + (ROW - BOX.height) / 2);
   const y = middle - BOX.height / 2;
   const clients = {
@@ -59,8 +61,9 @@ export function MeshPicture({ view }: { readonly view: Known }) {
   const address = view.edgeUrl.replace(/^https?:\/\//, '');
   const edge = { name: 'edge', description: address, x: COLUMNS.edge, y, isPresent: true };
   const description = [clients, edge, ...services]
-    .map((one) => `${one.name}: ${one.description}`)
+    .map((box) => `${box.name}: ${box.description}`)
     .join('; ');
+
   return (
     <div class="picture" tabIndex={0} role="region" aria-label="Topology">
       <svg
@@ -77,18 +80,19 @@ export function MeshPicture({ view }: { readonly view: Known }) {
         <Line x1={COLUMNS.edge + BOX.width} y1={middle} x2={COLUMNS.nodes} y2={middle}>
           proxied
         </Line>
-        {services.map((one) => (
+        {services.map((box) => (
           <Line
-            key={one.name}
+            key={box.name}
             x1={COLUMNS.nodes + BOX.width}
-            y1={middle + (one.y + BOX.height / 2 - middle) / 4}
-            x2={one.x}
-            y2={one.y + BOX.height / 2}
-            isPresent={one.isPresent}
+            y1={middle + (box.y + BOX.height / 2 - middle) / 4}
+            x2={box.x}
+            y2={box.y + BOX.height / 2}
+            isPresent={box.isPresent}
           >
-            {one.what}
+            {box.what}
           </Line>
         ))}
+
         <g class="place">
           <rect
             x={COLUMNS.nodes}
@@ -110,8 +114,9 @@ export function MeshPicture({ view }: { readonly view: Known }) {
             </text>
           ))}
         </g>
-        {[clients, edge, ...services].map((one) => (
-          <Box key={one.name} {...one} />
+
+        {[clients, edge, ...services].map((box) => (
+          <Box key={box.name} {...box} />
         ))}
       </svg>
     </div>

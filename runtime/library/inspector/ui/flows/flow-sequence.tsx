@@ -25,11 +25,11 @@ interface SequenceProps {
 /** A flow as a sequence diagram. Each arrow is a button. */
 export function FlowSequence({ flow, selected, isFollowing, onSelect }: SequenceProps) {
   const box = useRef<HTMLDivElement>(null);
-  const [room, setRoom] = useState(0);
+  const [paneWidth, setPaneWidth] = useState(0);
   useLayoutEffect(() => {
     const { current } = box;
     if (!current) return undefined;
-    const observer = new ResizeObserver(() => setRoom(current.clientWidth));
+    const observer = new ResizeObserver(() => setPaneWidth(current.clientWidth));
     observer.observe(current);
     return () => observer.disconnect();
   }, []);
@@ -39,17 +39,19 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
       current?.querySelector('[aria-pressed=true]')?.scrollIntoView({ block: 'nearest' });
     else if (current && isFollowing) current.scrollTop = current.scrollHeight;
   }, [selected, isFollowing && flow.stepCount]);
+
   const { participants, steps } = onlyGroup(flow, route.value.agent);
-  const fitting = Math.floor((room - LEFT) / participants.length);
-  const least = flow.kind === 'deployment' ? DEPLOYMENT_LANE_WIDTH_MIN : LANE_WIDTH.min;
-  const laneWidth = Math.min(LANE_WIDTH.max, Math.max(least, fitting));
+  const evenWidth = Math.floor((paneWidth - LEFT) / participants.length);
+  const minWidth = flow.kind === 'deployment' ? DEPLOYMENT_LANE_WIDTH_MIN : LANE_WIDTH.min;
+  const laneWidth = Math.min(LANE_WIDTH.max, Math.max(minWidth, evenWidth));
   // A sample is recorded after its first request has ended.
   const zeroMs = flow.kind === 'request' ? (flow.steps[0]?.atMs ?? 0) : flow.startedAtMs;
-  const width = Math.max(room, LEFT + participants.length * laneWidth);
+  const width = Math.max(paneWidth, LEFT + participants.length * laneWidth);
   const height = steps.length * ROW_HEIGHT + 16;
+
   const xOf = (id: string): number =>
-    LEFT + (participants.findIndex((one) => one.id === id) + 0.5) * laneWidth;
-  const nameOf = (id: string): string => participants.find((one) => one.id === id)?.name ?? id;
+    LEFT + (participants.findIndex((lane) => lane.id === id) + 0.5) * laneWidth;
+  const nameOf = (id: string): string => participants.find((lane) => lane.id === id)?.name ?? id;
   const groups = laneGroups(participants)
     .filter(({ name }) => name !== undefined)
     .map(({ name, first, lanes }) => ({
@@ -57,6 +59,7 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
       x: LEFT + first * laneWidth + 3,
       width: lanes.length * laneWidth - 6,
     }));
+
   return (
     <div class="flow-lanes" ref={box} role="region" aria-label="Sequence diagram">
       <div
@@ -83,6 +86,7 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
           </span>
         ))}
       </div>
+
       <svg class="flow-sequence" width={width} height={height} role="group" aria-label={flow.title}>
         {groups.map((group) => (
           <rect key={group.x} class="group" x={group.x} width={group.width} height={height} />
@@ -90,6 +94,7 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
         {participants.map(({ id, colour = '' }) => (
           <path key={id} class={`lane ${colour}`} d={`M${xOf(id)} 0V${height}`} />
         ))}
+
         {steps.map((step, index) => (
           <g
             key={step.seq}
@@ -117,6 +122,7 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
             />
           </g>
         ))}
+
         {steps.map(({ seq, atMs }, index) => (
           <text key={seq} class="time" x={LEFT - 8} y={28 + index * ROW_HEIGHT} text-anchor="end">
             {flow.kind !== 'publish' && offsetText(atMs - zeroMs)}

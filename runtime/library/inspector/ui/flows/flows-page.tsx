@@ -49,6 +49,7 @@ function FlowList() {
   const { subject, filter } = route.value;
   const shownId = shownFlow.value?.id;
   const listed = flows.value?.filter(isOfKind).toReversed() ?? [];
+
   return (
     <section class="panel flow-list" aria-label="Flows">
       <div class="bar">
@@ -80,6 +81,7 @@ function FlowList() {
           Follow
         </button>
       </div>
+
       <ul class="scrolled">
         {listed.map((flow) => (
           <li key={flow.id}>
@@ -94,6 +96,7 @@ function FlowList() {
           </li>
         ))}
       </ul>
+
       {hasMesh.value && (
         <p class="foot">
           <button

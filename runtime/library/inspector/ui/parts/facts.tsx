@@ -117,8 +117,9 @@ function Restarts({ shown, own }: { readonly shown: ActorDetails; readonly own: 
 }
 
 function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: ActorRow }) {
-  const at = step.value;
-  const active = at && leavesOf(at.active);
+  const pastStep = step.value;
+  const active = pastStep && leavesOf(pastStep.active);
+
   return (
     <dl>
       <dt>path</dt>
@@ -127,41 +128,17 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
       </dd>
       <dt>state</dt>
       <dd class="mono">{active?.join(', ') ?? row?.state ?? shown.saved?.state}</dd>
-      {at && (
+      {pastStep && (
         <>
           <dt>time</dt>
           <dd class="mono">
-            {clock(at.atMs)} after {at.name ?? eventName(at.event)}
+            {clock(pastStep.atMs)} after {pastStep.name ?? eventName(pastStep.event)}
           </dd>
         </>
       )}
+
       {shown.saved ? (
-        <>
-          <dt>process</dt>
-          <dd>{shown.saved.process ?? 'none'}</dd>
-          <dt>{shown.status}</dt>
-          <dd>{ago(shown.saved.savedAtMs, shownAtMs.value)}</dd>
-          <dt>mailbox</dt>
-          <dd>{counted(shown.saved.waiting, 'message')}</dd>
-          {shown.children?.map(({ id, path, state }) => (
-            <Fragment key={id}>
-              <dt>child</dt>
-              <dd>
-                <a href={linkTo('actors', path)}>{id}</a> <span class="mono">{state}</span>
-              </dd>
-            </Fragment>
-          ))}
-          <dt>history</dt>
-          <dd>
-            <a href={linkTo('cluster', shown.saved.path)}>Manage this actor</a>
-          </dd>
-          {shown.saved.heldReason && (
-            <>
-              <dt>suspended</dt>
-              <dd class="hot">{shown.saved.heldReason}</dd>
-            </>
-          )}
-        </>
+        <SavedFacts shown={shown} saved={shown.saved} />
       ) : (
         <>
           <dt>{row?.status ?? shown.status}</dt>
@@ -185,6 +162,41 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
     </dl>
   );
 }
+
+interface SavedFactsProps {
+  readonly shown: ActorDetails;
+  readonly saved: NonNullable<ActorDetails['saved']>;
+}
+
+/** The facts of a keyed actor that is not awake in this process. */
+const SavedFacts = ({ shown, saved }: SavedFactsProps) => (
+  <>
+    <dt>process</dt>
+    <dd>{saved.process ?? 'none'}</dd>
+    <dt>{shown.status}</dt>
+    <dd>{ago(saved.savedAtMs, shownAtMs.value)}</dd>
+    <dt>mailbox</dt>
+    <dd>{counted(saved.waiting, 'message')}</dd>
+    {shown.children?.map(({ id, path, state }) => (
+      <Fragment key={id}>
+        <dt>child</dt>
+        <dd>
+          <a href={linkTo('actors', path)}>{id}</a> <span class="mono">{state}</span>
+        </dd>
+      </Fragment>
+    ))}
+    <dt>history</dt>
+    <dd>
+      <a href={linkTo('cluster', saved.path)}>Manage this actor</a>
+    </dd>
+    {saved.heldReason && (
+      <>
+        <dt>suspended</dt>
+        <dd class="hot">{saved.heldReason}</dd>
+      </>
+    )}
+  </>
+);
 
 const Timers = ({ shown: { timers = [] } }: { readonly shown: ActorDetails }) =>
   timers.length > 0 && (

@@ -122,15 +122,18 @@ const bottomOf = ({ scrollTop, clientHeight }: HTMLElement): number => scrollTop
 
 /** The supervision tree. Only visible rows are rendered. */
 export function Tree() {
-  const all = rows.value;
-  const { box, first, last, onScroll } = useWindow(all.length, ROW_HEIGHT);
-  const [subject, { filter }] = [selectedPath.value, route.value];
+  const allRows = rows.value;
+  const { box, first, last, onScroll } = useWindow(allRows.length, ROW_HEIGHT);
+  const subject = selectedPath.value;
+  const { filter } = route.value;
   const exists = subject !== null && actors.value.has(subject);
-  const isDrawn = all.slice(first, last).some(({ row }) => row.path === subject);
+  const isDrawn = allRows.slice(first, last).some(({ row }) => row.path === subject);
+
   useEffect(() => {
     const index = rows.value.findIndex(({ row }) => row.path === subject);
     const { current } = box;
     if (!current || index < 0) return;
+
     const top = index * ROW_HEIGHT;
     const distance = Math.max(current.scrollTop - top, top + ROW_HEIGHT - bottomOf(current));
     if (distance <= 0) return;
@@ -138,15 +141,17 @@ export function Tree() {
     if (distance > ROW_HEIGHT) current.scrollTop = top - current.clientHeight / 2;
     else current.scrollTop += top < current.scrollTop ? -distance : distance;
   }, [subject, filter, exists]);
+
   return (
     <section class={`panel tree ${isPaused.value ? 'still' : ''}`} aria-label="Supervision tree">
-      <Bar count={all.length} />
+      <Bar count={allRows.length} />
       <div class="row head" aria-hidden="true">
         <span class="name">actor</span>
         <span class="state">state</span>
         <span class="count">events</span>
       </div>
-      {all.length === 0 && (
+
+      {allRows.length === 0 && (
         <Empty
           title={actors.value.size === 0 ? 'Loading the tree…' : 'No actors match the filter'}
         />
@@ -160,12 +165,13 @@ export function Tree() {
         tabIndex={0}
         aria-activedescendant={isDrawn ? `actor:${subject}` : undefined}
       >
-        <div style={{ height: `${all.length * ROW_HEIGHT}px` }} role="presentation">
-          {all.slice(first, last).map((line, index) => (
+        <div style={{ height: `${allRows.length * ROW_HEIGHT}px` }} role="presentation">
+          {allRows.slice(first, last).map((line, index) => (
             <Line key={line.row.path} line={line} index={first + index} />
           ))}
         </div>
       </div>
+
       {hasCluster.value && (
         <p class="foot">
           <button type="button" class="link" onClick={() => go({ page: 'cluster', subject: null })}>

@@ -1,7 +1,15 @@
 import { useState } from 'preact/hooks';
 import { captionOf, type ChartTransition } from '../../../../charts/chart.ts';
-import { initialMarkOf, inset, pathOf, viewBoxOf } from '../../../../charts/geometry.ts';
-import type { Box, Layout, PlacedLine, PlacedState } from '../../../../charts/geometry.ts';
+import {
+  initialMarkOf,
+  inset,
+  pathOf,
+  viewBoxOf,
+  type Box,
+  type Layout,
+  type PlacedLine,
+  type PlacedState,
+} from '../../../../charts/geometry.ts';
 import { notesOf } from '../../../../charts/mermaid.ts';
 import { PADDING, TITLE } from '../../../../charts/layout/text.ts';
 
@@ -38,11 +46,12 @@ export function ChartPicture({ name, layout, scale, light, onChoose }: PicturePr
   const byId = new Map(
     [...layout.states.map(({ state }) => state), ...layout.edges]
       .flatMap(({ transitions }) => transitions)
-      .map((one) => [one.id, one]),
+      .map((transition) => [transition.id, transition]),
   );
   const paint = { byId, light, touched };
   const targets = byId.get(touched.transition ?? '')?.targets ?? [];
   const isTouching = (touched.state ?? touched.transition) !== undefined;
+
   return (
     <svg
       class={classOf('chart', isTouching && 'touching', layout.isFocus && 'focus')}
@@ -55,6 +64,7 @@ export function ChartPicture({ name, layout, scale, light, onChoose }: PicturePr
       onMouseLeave={() => setTouched({})}
     >
       <Markers />
+
       {layout.states.map((placed, index) => {
         const { id, type, states } = placed.state;
         const isGroup = states.length > 0 && !placed.isNeighbour;
@@ -67,6 +77,7 @@ export function ChartPicture({ name, layout, scale, light, onChoose }: PicturePr
         );
         const isLit = light.active.includes(id) && !placed.isNeighbour;
         const button = buttonOf(() => onChoose(id), placed.isNeighbour ? 0 : -1);
+
         return (
           <g
             key={index}
@@ -80,18 +91,24 @@ export function ChartPicture({ name, layout, scale, light, onChoose }: PicturePr
           </g>
         );
       })}
+
       {layout.edges.map(({ transitions, points, label }, index) => {
-        const own = new Set(transitions.flatMap((one) => transitionClasses(one, paint)));
+        const classes = new Set(
+          transitions.flatMap((transition) => transitionClasses(transition, paint)),
+        );
         // These apply to an arrow only if they apply to all of its transitions.
         for (const name of ['error', 'after', 'barred', 'covered'])
-          if (!transitions.every((one) => transitionClasses(one, paint).includes(name)))
-            own.delete(name);
+          if (
+            !transitions.every((transition) => transitionClasses(transition, paint).includes(name))
+          )
+            classes.delete(name);
         const d = pathOf(points);
+
         return (
-          <g key={index} class={classOf('edge', ...own)} data-transition={transitions[0]?.id}>
+          <g key={index} class={classOf('edge', ...classes)} data-transition={transitions[0]?.id}>
             <path class="reach" d={d} />
             <path class="line" d={d} />
-            {own.has('taken') && <path key={light.pulse} class="flow" d={d} pathLength={1} />}
+            {classes.has('taken') && <path key={light.pulse} class="flow" d={d} pathLength={1} />}
             <g class="label">
               <rect x={label.x} y={label.y} width={label.width} height={label.height} rx={6} />
               <Lines box={label} {...paint} />
@@ -99,6 +116,7 @@ export function ChartPicture({ name, layout, scale, light, onChoose }: PicturePr
           </g>
         );
       })}
+
       {layout.states.map((box, index) => (
         <Count key={index} box={box} count={light.counts?.get(box.state.id)} />
       ))}

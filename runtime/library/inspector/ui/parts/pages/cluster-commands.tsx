@@ -66,15 +66,18 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
   const [text, setText] = useState<string>();
   const [fault, setFault] = useState('');
   const [isBusy, setBusy] = useState(false);
+
   const [verb, effect] = COMMANDS[order.command];
   const close = (): void => void (proposed.value = undefined);
+
   useEffect(() => {
-    void requestCluster<CommandPreview>('preview', order).then((found) => {
-      if (typeof found === 'string') return setFault(found);
-      setText(found.snapshot);
-      return setPreview(found);
+    void requestCluster<CommandPreview>('preview', order).then((reply) => {
+      if (typeof reply === 'string') return setFault(reply);
+      setText(reply.snapshot);
+      return setPreview(reply);
     });
   }, []);
+
   async function run(): Promise<void> {
     let repair = {};
     try {
@@ -83,13 +86,15 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
       setFault(`The snapshot is not valid JSON: ${String(error)}`);
       return;
     }
+
     setBusy(true);
-    const found = await requestCluster<CommandReport>('command', { ...order, ...repair });
+    const reply = await requestCluster<CommandReport>('command', { ...order, ...repair });
     setBusy(false);
-    setFault(typeof found === 'string' ? found : '');
-    if (typeof found !== 'string') setReport(found);
+    setFault(typeof reply === 'string' ? reply : '');
+    if (typeof reply !== 'string') setReport(reply);
     await loadCluster();
   }
+
   return (
     <Dialog name={verb} onClose={close}>
       {preview && <b class="breaks">{promptOf(order, preview)}</b>}
@@ -106,11 +111,13 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
           <p class="soft">A placeholder such as "(hidden 1)" keeps the stored value.</p>
         </>
       )}
+
       <p role="status" class={fault ? 'fault breaks' : ''}>
         {fault}
         {report && `Applied: ${report.applied}. Skipped: ${report.skipped}.`}
         {!!report?.queued && ` Queued until a process runs the actors: ${report.queued}.`}
       </p>
+
       <div class="choices">
         <button type="button" onClick={close}>
           {report || isBusy ? 'Close' : 'Cancel'}
@@ -185,6 +192,7 @@ const Stored = ({
         Suspended: {suspendedReason} ({suspendedCode})
       </p>
     )}
+
     <Commands target={path} />
     {children}
     {context !== undefined && (
@@ -198,6 +206,7 @@ const Stored = ({
         {JSON.stringify(context, null, 2)}
       </pre>
     )}
+
     {(!log || history.length > 0) && <h3>History</h3>}
     {history.length === 0 ? (
       !log && (
@@ -216,6 +225,7 @@ const Stored = ({
         ))}
       </Table>
     )}
+
     {deadLetters.length > 0 && (
       <>
         <h3>Oldest dead letters</h3>
