@@ -54,7 +54,7 @@ export type { MessageView as MessageRow, PeerView as PeerRow } from './gossip/me
 export { listFlows, waitForFlow } from './library/inspector/flows.ts';
 export type { FlowFilter, WaitForFlowOptions } from './library/inspector/flows.ts';
 export { flowToMermaid } from './library/inspector/ui/flows/flow-diagram.ts';
-export type * from './system/flows/flow.types.ts';
+export type * from './library/flows/flow.types.ts';
 export type { Mesh } from './mesh/mesh.ts';
 export type { MeshOptions } from './mesh/compose.ts';
 export type { CoordinatorLink } from './coordinator/client/coordinator-link.ts';

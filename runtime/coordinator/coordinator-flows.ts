@@ -12,8 +12,8 @@ import {
   addFlowSource,
   type FlowSource,
   type StepReport,
-} from '../system/flows/flow-log.ts';
-import type { FlowKind } from '../system/flows/flow.types.ts';
+} from '../library/flows/flow-log.ts';
+import type { FlowKind } from '../library/flows/flow.types.ts';
 import { peerPublicKeyOf } from './attested-tls/exchange.ts';
 
 /** `client` is the initializer, or the recovery actor of the Coordinator that asks. */

@@ -14,8 +14,8 @@ import {
   findFlow,
   type FlowSource,
   type StepReport,
-} from '../system/flows/flow-log.ts';
-import type { FlowOutcome } from '../system/flows/flow.types.ts';
+} from '../library/flows/flow-log.ts';
+import type { FlowOutcome } from '../library/flows/flow.types.ts';
 
 type Message = MetaRequest | MetaResponse;
 type Role = 'requester' | 'responder';

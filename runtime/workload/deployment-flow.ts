@@ -32,8 +32,8 @@ import {
   addFlowsOnDemand,
   type FlowSource,
   type StepReport,
-} from '../system/flows/flow-log.ts';
-import type { FlowOutcome, FlowParticipant } from '../system/flows/flow.types.ts';
+} from '../library/flows/flow-log.ts';
+import type { FlowOutcome, FlowParticipant } from '../library/flows/flow.types.ts';
 import type { AccessFiles } from './logs/access-files.fs.ts';
 import { PublishFlows } from './publish-flow.ts';
 import { RequestFlows } from './request-flow.ts';

@@ -8,7 +8,7 @@ import { jsonIn } from '../../machines/kernel/json.ts';
 import { byteCount, counted } from '../../machines/kernel/quantities.ts';
 import { parseSporeManifest, type SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import { MANIFEST_BYTES_MAX } from '../../machines/workload/spore-limits.ts';
-import { FlowRecord, type FlowSource } from '../system/flows/flow-log.ts';
+import { FlowRecord, type FlowSource } from '../library/flows/flow-log.ts';
 import { readStart } from './spore/file-identity.ts';
 import { LOCAL_CRC_OFFSET, MANIFEST_OFFSET } from './spore/layout.ts';
 import { keyId } from './spore/signing.ts';

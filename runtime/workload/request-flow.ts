@@ -6,8 +6,8 @@ import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
 import { jsonIn } from '../../machines/kernel/json.ts';
 import { counted } from '../../machines/kernel/quantities.ts';
 import { EDGE } from '../../actors/workload/paths.ts';
-import { FlowRecord, type FlowSource, type StepReport } from '../system/flows/flow-log.ts';
-import type { FlowParticipant } from '../system/flows/flow.types.ts';
+import { FlowRecord, type FlowSource, type StepReport } from '../library/flows/flow-log.ts';
+import type { FlowParticipant } from '../library/flows/flow.types.ts';
 import type { AccessFiles } from './logs/access-files.fs.ts';
 
 /** Long enough to switch to a terminal and send a request. */

@@ -5,7 +5,7 @@ import { COORDINATOR_IDENTITY } from '../../../machines/coordinator/identities.t
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
-import type { FlowSource } from '../../system/flows/flow-log.ts';
+import type { FlowSource } from '../../library/flows/flow-log.ts';
 import { createProcessIssuer, type ProcessFacts } from '../attest/process-evidence.ts';
 import { createValidator } from '../attest/validator.ts';
 import { createTlsIdentity } from '../attested-tls/tls-identity.ts';

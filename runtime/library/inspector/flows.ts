@@ -1,7 +1,7 @@
 /** Reading the recorded flows of this process, for scripts and for the inspector. */
 import type { Tree } from '../../../supervisor/index.ts';
-import { flowRecords, onFlowChange, type FlowRecord } from '../../system/flows/flow-log.ts';
-import type { Flow, FlowKind } from '../../system/flows/flow.types.ts';
+import { flowRecords, onFlowChange, type FlowRecord } from '../flows/flow-log.ts';
+import type { Flow, FlowKind } from '../flows/flow.types.ts';
 import { inspectError } from './errors.ts';
 
 export interface FlowFilter {

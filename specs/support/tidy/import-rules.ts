@@ -60,7 +60,7 @@ const INSPECTOR_UI = {
     'supervisor/keyed/keyed.types.ts',
     'runtime/library/charts/',
     'runtime/library/testing/',
-    'runtime/system/flows/flow.types.ts',
+    'runtime/library/flows/flow.types.ts',
   ],
   packages: ['preact', '@preact/signals'],
 };

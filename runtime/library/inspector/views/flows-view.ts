@@ -1,12 +1,7 @@
 /** Answers the requests of the Flows view. */
 import type { Tree } from '../../../../supervisor/index.ts';
 import { drawnChart } from '../../charts/chart.ts';
-import {
-  flowChart,
-  flowRecords,
-  flowsOnDemandOf,
-  isFlowSource,
-} from '../../../system/flows/flow-log.ts';
+import { flowChart, flowRecords, flowsOnDemandOf, isFlowSource } from '../../flows/flow-log.ts';
 import { inspectError } from '../errors.ts';
 import type { InspectorOptions } from '../inspector.types.ts';
 import type { FlowsRequest } from '../server/link.types.ts';

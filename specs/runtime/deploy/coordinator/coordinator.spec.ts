@@ -19,7 +19,7 @@ import {
   startCoordinator,
   verifyCoordinator,
 } from '../../../../runtime/index.ts';
-import { flowRecords } from '../../../../runtime/system/flows/flow-log.ts';
+import { flowRecords } from '../../../../runtime/library/flows/flow-log.ts';
 import { scratch } from '../../../support/scratch.ts';
 
 const allow = (digit) => (manifest) =>

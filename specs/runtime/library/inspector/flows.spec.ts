@@ -3,7 +3,7 @@ import { startTestTree } from '../../../../runtime/library/testing/index.ts';
 import { listFlows, waitForFlow } from '../../../../runtime/library/inspector/flows.ts';
 import { laneGroups } from '../../../../runtime/library/inspector/ui/flows/flow-diagram.ts';
 import { flowsView } from '../../../../runtime/library/inspector/views/flows-view.ts';
-import { FlowRecord } from '../../../../runtime/system/flows/flow-log.ts';
+import { FlowRecord } from '../../../../runtime/library/flows/flow-log.ts';
 
 it("flowsView shows only a tree's own flows, and waitForFlow finds the newest match", async () => {
   const spec = { id: 'root', type: 'supervisor', children: [] };

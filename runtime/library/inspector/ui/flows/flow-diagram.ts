@@ -1,10 +1,5 @@
 /** Pure functions of the Flows view: which flow to follow, its lane groups, and its Mermaid text. */
-import type {
-  Flow,
-  FlowParticipant,
-  FlowStep,
-  FlowSummary,
-} from '../../../../system/flows/flow.types.ts';
+import type { Flow, FlowParticipant, FlowStep, FlowSummary } from '../../../flows/flow.types.ts';
 
 /** Follow mode leaves a running flow once it has been idle for this long, such as a sync with an offline peer. */
 const IDLE_MS = 5_000;

@@ -1,5 +1,5 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import type { Flow, FlowStep } from '../../../../system/flows/flow.types.ts';
+import type { Flow, FlowStep } from '../../../flows/flow.types.ts';
 import { duration } from '../names.ts';
 import { route } from '../store.ts';
 import { droppedBefore, laneGroups, onlyGroup } from './flow-diagram.ts';

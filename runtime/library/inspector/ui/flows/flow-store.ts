@@ -1,6 +1,6 @@
 /** The data of the Flows view. It is polled only while the view is open. */
 import { effect, signal } from '@preact/signals';
-import type { Flow, FlowSummary } from '../../../../system/flows/flow.types.ts';
+import type { Flow, FlowSummary } from '../../../flows/flow.types.ts';
 import { ofSource, WITHOUT_LAYOUT } from '../api.ts';
 import { request, run } from '../session.ts';
 import { hasFlows, sendsTo, isLive, route, seesAll, type DrawnChart } from '../store.ts';

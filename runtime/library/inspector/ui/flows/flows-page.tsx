@@ -6,7 +6,7 @@ import type {
   FlowState,
   FlowStep,
   FlowSummary,
-} from '../../../../system/flows/flow.types.ts';
+} from '../../../flows/flow.types.ts';
 import { sampleRequests } from '../api.ts';
 import { counted, leavesOf, timeOfDay } from '../names.ts';
 import { ChartFrame } from '../parts/chart/chart-frame.tsx';

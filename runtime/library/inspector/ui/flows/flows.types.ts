@@ -1,4 +1,4 @@
-import type { FlowSummary } from '../../../../system/flows/flow.types.ts';
+import type { FlowSummary } from '../../../flows/flow.types.ts';
 
 /** The response to `GET /api/flows`. */
 export interface FlowsView {

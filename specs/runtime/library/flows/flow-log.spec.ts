@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { listFlows, waitForFlow } from '../../../../runtime/library/inspector/flows.ts';
-import { FlowRecord } from '../../../../runtime/system/flows/flow-log.ts';
+import { FlowRecord } from '../../../../runtime/library/flows/flow-log.ts';
 
 const source = { snapshotOf: () => undefined };
 const ping = { from: 'a', to: 'b', name: 'ping' };

@@ -4,8 +4,8 @@
  */
 import type { AnyMachineSnapshot } from 'xstate';
 import type { Tree } from '../../../supervisor/index.ts';
-import { chartOf, type Chart } from '../../library/charts/chart.ts';
-import { supervisionOf } from '../tree-reference.ts';
+import { chartOf, type Chart } from '../charts/chart.ts';
+import { supervisionOf } from '../../system/tree-reference.ts';
 import type {
   Flow,
   FlowKind,
