@@ -1,5 +1,17 @@
 /** Chooses the hint for a database error, by its SQLSTATE, its Node.js code or its message. */
+import { codeOf, errorMessage } from '../../machines/kernel/coded-error.ts';
 
+/** A failure that the library detects itself, with the SQLSTATEs that describe it. */
+export class DatabaseFailure extends Error {
+  readonly sqlStates: readonly string[];
+
+  constructor(message: string, sqlStates: readonly string[]) {
+    super(message);
+    this.sqlStates = sqlStates;
+  }
+}
+
+/** The texts are those of drivers, poolers and servers. The first match applies. */
 const HINTS: readonly (readonly [RegExp, string])[] = [
   [
     /^28P01|password authentication|SASL/,
@@ -21,9 +33,9 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
     'Raise the connection limit, or use a pooler. Each process opens up to 12 connections.',
   ],
   [/^53100|disk is full/, "Free space on the database's disk, or raise its storage limit."],
-  [/^25006|server is read-only/, 'Point the URL to the primary, or list all servers in it.'],
+  [/^25006/, 'Point the URL to the primary, or list all servers in it.'],
   [
-    /^(57014|55P03|40P01)|did not respond within/,
+    /^(57014|55P03|40P01)/,
     "Check the server's load, its statement_timeout, and pg_stat_activity for locks.",
   ],
   [
@@ -46,5 +58,9 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-export const hintFor = (code = '', message = ''): string | undefined =>
-  HINTS.find(([pattern]) => pattern.test(`${code} ${message}`))?.[1];
+export function hintFor(error: unknown): string | undefined {
+  const texts = [`${codeOf(error) ?? ''} ${errorMessage(error)}`];
+  if (error instanceof DatabaseFailure) texts.push(...error.sqlStates);
+
+  return HINTS.find(([pattern]) => texts.some((text) => pattern.test(text)))?.[1];
+}

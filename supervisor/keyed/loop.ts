@@ -3,7 +3,7 @@
  * until they succeed. A turn that throws is reported, and the loop continues after a backoff.
  */
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
-import { CodedError, codeOf, errorMessage } from '../../machines/kernel/coded-error.ts';
+import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { Defer, Logger } from '../ports.ts';
 import { hintFor } from './database-hints.ts';
 import { clusterError } from './errors.ts';
@@ -136,6 +136,7 @@ export class Loop {
         if (this.#isStopped) break;
         this.failure = unavailable(what, cause);
       }
+
       if (failures > 0 && clock.monotonicNow() - reportedMs >= REMIND_MS) {
         reportedMs = clock.monotonicNow();
         report(this.failure);
@@ -200,9 +201,8 @@ function unavailable(what: string, cause: unknown): CodedError {
   if (cause instanceof CodedError) return cause;
   // Connecting to a host with several addresses fails with an AggregateError that has no message.
   const first: unknown = cause instanceof AggregateError ? cause.errors[0] : cause;
-  const found = errorMessage(first);
-  const hint = hintFor(codeOf(first), found);
-  return clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', `${what} failed: ${found}.`, {
+  const hint = hintFor(first);
+  return clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', `${what} failed: ${errorMessage(first)}.`, {
     cause,
     ...(hint && { hint }),
   });

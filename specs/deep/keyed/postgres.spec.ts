@@ -20,6 +20,7 @@ import { createMachine, waitFor } from 'xstate';
 import { checkRelease, savedRelease } from '../../../runtime/library/testing/index.ts';
 import { postgresJournal, startTree } from '../../../runtime/index.ts';
 import { connectTo } from '../../../runtime/library/storage/postgres/connections.postgres.ts';
+import { hintFor } from '../../../supervisor/keyed/database-hints.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import {
   databaseOf,
@@ -580,6 +581,20 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     const withClosed = (url) => url.replace('@', `@${closed},`);
     await expect(start({ url: withClosed(readOnly) })).rejects.toThrow(/ECONNREFUSED.*read-only/);
     expect(await itemsOf(await start({ url: withClosed(server.url) }), ORDER)).toEqual([]);
+  });
+
+  it('get the hint for a read-only server, also among several hosts, and for a timeout', async () => {
+    const hintAt = async (url, options) => {
+      const connections = await connectTo(url, schema, options);
+      onTestFinished(() => connections.close());
+      return connections.query('SELECT pg_sleep(1)').catch(hintFor);
+    };
+    const readOnly = `${server.url}?options=-c%20default_transaction_read_only=on`;
+    const twoHosts = readOnly.replace('@', `@${new URL(server.url).host},`);
+
+    expect(await hintAt(readOnly)).toContain('primary');
+    expect(await hintAt(twoHosts)).toContain('primary');
+    expect(await hintAt(server.url, { statementMs: 1 })).toContain('statement_timeout');
   });
 
   it('open no more connections while the server is still running timed-out statements', async () => {

@@ -7,6 +7,7 @@ import type Pg from 'pg';
 import type { ClientConfig, Pool, PoolClient } from 'pg';
 import { pause, withTimeout } from '../../../../machines/kernel/clock.ts';
 import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { DatabaseFailure } from '../../../../supervisor/keyed/database-hints.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import { negotiateTls, withTlsMode } from './tls.postgres.ts';
@@ -32,6 +33,9 @@ const LISTEN_CHECK_MS = 2000;
 const CLOSE_MS = 1000;
 /** SQLSTATEs after which the primary may be another server: read-only, shutting down, connection failure. */
 const SERVER_CHANGED = /^(25006|57P|08)/;
+/** The SQLSTATEs with which the server would report the failures that this module detects. */
+const READ_ONLY = '25006';
+const STATEMENT_TIMEOUT = '57014';
 
 export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>;
 
@@ -143,7 +147,9 @@ export async function connectTo(
   async function resultOf<Result>(statement: Promise<Result>): Promise<Result> {
     const result = await withTimeout(systemClock, statementMs, statement);
     if (result === undefined)
-      throw new Error(`the server did not respond within ${statementMs} ms`);
+      throw new DatabaseFailure(`the server did not respond within ${statementMs} ms`, [
+        STATEMENT_TIMEOUT,
+      ]);
     return result;
   }
 
@@ -161,7 +167,9 @@ export async function connectTo(
       // A connection pooler reports a fake process ID to its clients.
       if (pid === backendPidOf(client)) direct.add(client);
       if (readOnly === 'off' || (acceptsStandby && servers.length === 1)) return client;
-      throw new Error('the server is read-only, and keyed actors need the primary');
+      throw new DatabaseFailure('the server is read-only, and keyed actors need the primary', [
+        READ_ONLY,
+      ]);
     } catch (error) {
       client.release(true);
       throw error;
@@ -171,7 +179,9 @@ export async function connectTo(
   /** Tries each server once, starting with the one that worked last. */
   async function acquire(pool: Pool): Promise<PoolClient> {
     if (servers.length === 1) return checkOut(pool);
+
     const failures: string[] = [];
+    const sqlStates: string[] = [];
     while (failures.length < servers.length) {
       const tried = current;
       try {
@@ -179,10 +189,11 @@ export async function connectTo(
       } catch (error) {
         const cause: unknown = error instanceof AggregateError ? error.errors[0] : error;
         failures.push(`${servers[tried]?.host}: ${errorMessage(cause)}`);
+        if (cause instanceof DatabaseFailure) sqlStates.push(...cause.sqlStates);
         if (current === tried) current = (tried + 1) % servers.length;
       }
     }
-    throw new Error(failures.join('; '));
+    throw new DatabaseFailure(failures.join('; '), sqlStates);
   }
 
   const isConnectionError = (error: unknown): boolean =>
