@@ -26,23 +26,28 @@ export interface Channel<Client> {
   readonly hint: string;
 }
 
+const CLUSTER_METHODS: Record<keyof ClusterClient, true> = {
+  overview: true,
+  find: true,
+  count: true,
+  list: true,
+  get: true,
+  history: true,
+  events: true,
+  deadLetters: true,
+  releases: true,
+  pause: true,
+  resume: true,
+  retry: true,
+  delete: true,
+  repair: true,
+  replay: true,
+};
+
 const CLUSTER: Channel<ClusterClient> = {
   command: 'mesh cluster',
   suffix: '-request',
-  methods: [
-    ...([
-      'overview',
-      'find',
-      'count',
-      'list',
-      'get',
-      'history',
-      'events',
-      'deadLetters',
-      'releases',
-    ] as const),
-    ...(['pause', 'resume', 'retry', 'delete', 'repair', 'replay'] as const),
-  ],
+  methods: Object.keys(CLUSTER_METHODS) as (keyof ClusterClient)[],
   hint: 'Check that the program is responsive, runs keyed actors, and uses this release of the library.',
 };
 /** How often the program looks for a request, and shows that it is still working on one. */

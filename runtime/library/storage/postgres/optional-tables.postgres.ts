@@ -10,6 +10,7 @@ import { tableOf } from './arrays.postgres.ts';
 import type { Query } from './connections.postgres.ts';
 import { assertPrivileges, copyGrants } from './privileges.postgres.ts';
 import { INSUFFICIENT_PRIVILEGE, MIGRATE_HINT } from './schema.postgres.ts';
+import { MAY_WRITE, type Statement } from './statement.postgres.ts';
 
 /** Any release that deletes an actor also deletes the rows with this column. */
 const ACTOR = 'path text COLLATE "C" REFERENCES @.mesh_actor ON DELETE CASCADE';
@@ -75,7 +76,7 @@ export async function addTables(query: Query, schema: string, tables: readonly O
   await assertPrivileges(query, schema, tables);
 }
 
-function writingParts(values: unknown[], { actors }: Changes, isAlive: string): string[] {
+function writeRecordParts(statement: Statement, { actors }: Changes): void {
   const added: (Part & { path: string })[] = [];
   const removed: Record<'path' | 'id', string>[] = [];
   for (const { path, storedParts, split } of actors.values()) {
@@ -85,56 +86,61 @@ function writingParts(values: unknown[], { actors }: Changes, isAlive: string): 
     for (const id of changes.removed) removed.push({ path, id });
   }
 
-  const statements: string[] = [];
   if (added.length > 0)
-    statements.push(`INSERT INTO @.mesh_part SELECT path, id, text
-      FROM ${tableOf(values, added, { path: 'text', id: 'text', text: 'text' })} WHERE ${isAlive}
+    statement.add(`INSERT INTO @.mesh_part SELECT path, id, text
+      FROM ${tableOf(statement.values, added, { path: 'text', id: 'text', text: 'text' })} WHERE ${MAY_WRITE}
       ON CONFLICT (path, id) DO UPDATE SET text = excluded.text`);
   // OFFSET makes the join a lookup, whatever the statistics say.
   if (removed.length > 0)
-    statements.push(`DELETE FROM @.mesh_part WHERE ctid = ANY (ARRAY(SELECT t.ctid
-      FROM ${tableOf(values, removed, { path: 'text', id: 'text' })},
-      LATERAL (SELECT ctid FROM @.mesh_part WHERE (path, id) = (r.path, r.id) OFFSET 0) AS t)) AND ${isAlive}`);
-  return statements;
+    statement.add(`DELETE FROM @.mesh_part WHERE ctid = ANY (ARRAY(SELECT t.ctid
+      FROM ${tableOf(statement.values, removed, { path: 'text', id: 'text' })},
+      LATERAL (SELECT ctid FROM @.mesh_part WHERE (path, id) = (r.path, r.id) OFFSET 0) AS t)) AND ${MAY_WRITE}`);
 }
 
-/** Returns the parts of a commit that write these tables if `isAlive` holds, and adds their `values`. */
-export function optionalParts(values: unknown[], changes: Changes, isAlive: string): string[] {
+/** Adds the parts of a commit that write these tables. */
+export function writeOptionalRows(statement: Statement, changes: Changes): void {
   const { calls, fields, log } = changes;
-  const parts = writingParts(values, changes, isAlive);
+  writeRecordParts(statement, changes);
   if (log.length > 0) {
-    const table = tableOf(values, log, { path: 'text', expiresAtMs: 'float8', entry: 'text' });
-    parts.push(`INSERT INTO @.mesh_event (path, expires_at, entry)
-      SELECT path, expiresAtMs, entry FROM ${table} WHERE ${isAlive} ORDER BY n`);
+    const table = tableOf(statement.values, log, {
+      path: 'text',
+      expiresAtMs: 'float8',
+      entry: 'text',
+    });
+    statement.add(`INSERT INTO @.mesh_event (path, expires_at, entry)
+      SELECT path, expiresAtMs, entry FROM ${table} WHERE ${MAY_WRITE} ORDER BY n`);
   }
-  if (calls.size + fields.size === 0) return parts;
+  if (calls.size + fields.size === 0) return;
 
   // The statement does not see the actors that it inserts, and cleanup may have deleted others.
-  const hasActor = `(path IN (SELECT unnest($${values.push([...changes.actors.keys()])}::text[]))
-    OR (SELECT true FROM @.mesh_actor WHERE path = r.path FOR KEY SHARE)) AND ${isAlive}`;
+  const hasActor = `(path IN (SELECT unnest(${statement.bind([...changes.actors.keys()])}::text[]))
+    OR (SELECT true FROM @.mesh_actor WHERE path = r.path FOR KEY SHARE)) AND ${MAY_WRITE}`;
   // OFFSET makes the join a lookup by path, whatever the statistics say.
   const remove = (table: OptionalTable, from: string, where: string): string =>
     `DELETE FROM @.${table} WHERE ctid = ANY (ARRAY(SELECT t.ctid FROM ${from},
-      LATERAL (SELECT ctid, * FROM @.${table} WHERE path = r.path OFFSET 0) AS t WHERE ${where})) AND ${isAlive}`;
+      LATERAL (SELECT ctid, * FROM @.${table} WHERE path = r.path OFFSET 0) AS t WHERE ${where})) AND ${MAY_WRITE}`;
 
   if (calls.size > 0) {
     const columns = { path: 'text', name: 'text', slot: 'int', dueAtMs: 'float8' } as const;
-    const table = tableOf(values, [...calls.values()], columns);
-    parts.push(
+    const table = tableOf(statement.values, [...calls.values()], columns);
+    statement.add(
       `INSERT INTO @.mesh_call AS c SELECT path, name, slot, dueAtMs FROM ${table} WHERE dueAtMs IS NOT NULL AND ${hasActor}
         ON CONFLICT (path, name) DO UPDATE SET due_at = excluded.due_at WHERE c.due_at <> excluded.due_at`,
-      remove('mesh_call', table, 't.name = r.name AND dueAtMs IS NULL'),
     );
+    statement.add(remove('mesh_call', table, 't.name = r.name AND dueAtMs IS NULL'));
   }
+
   if (fields.size > 0) {
     const rows = Array.from(fields.values(), (row) => ({
       ...row,
       list: JSON.stringify(row.values),
     }));
-    const table = tableOf(values, rows, { path: 'text', list: 'text' });
+    const table = tableOf(statement.values, rows, { path: 'text', list: 'text' });
     const listed = 'json_to_recordset(list::json) AS v (name text, value text)';
-    parts.push(
+    statement.add(
       `INSERT INTO @.mesh_field SELECT path, v.* FROM ${table}, ${listed} WHERE ${hasActor} ON CONFLICT DO NOTHING`,
+    );
+    statement.add(
       remove(
         'mesh_field',
         table,
@@ -142,5 +148,4 @@ export function optionalParts(values: unknown[], changes: Changes, isAlive: stri
       ),
     );
   }
-  return parts;
 }

@@ -159,18 +159,19 @@ export async function migrate(
   migrations: readonly Migration[],
   creates: boolean,
 ): Promise<number> {
-  const [found] = await query<{ hasSchema: boolean; hasTables: boolean; encoding: string }>(
+  const [database] = await query<{ hasSchema: boolean; hasTables: boolean; encoding: string }>(
     `SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = $1) AS "hasSchema",
       EXISTS (SELECT FROM pg_tables WHERE schemaname = $1 AND tablename = 'mesh_schema') AS "hasTables",
       current_setting('server_encoding') AS encoding`,
     schema,
   );
-  if (found?.encoding !== 'UTF8' && found?.encoding !== 'SQL_ASCII')
+  if (database?.encoding !== 'UTF8' && database?.encoding !== 'SQL_ASCII')
     throw clusterError(
       'MESH_ERR_CLUSTER_SETUP',
-      `The database encoding must be UTF8, got ${found?.encoding}.`,
+      `The database encoding must be UTF8, got ${database?.encoding}.`,
     );
-  const [{ version, oldest } = { version: 0, oldest: 0 }] = found.hasTables
+
+  const [{ version, oldest } = { version: 0, oldest: 0 }] = database.hasTables
     ? await query<{ version: number; oldest: number }>(
         'SELECT max(version) AS version, max(oldest) AS oldest FROM @.mesh_schema',
       )
@@ -182,12 +183,13 @@ export async function migrate(
       { hint: 'Run the newer program.' },
     );
   if (!creates) {
-    if (found.hasTables) return version;
+    if (database.hasTables) return version;
     throw clusterError('MESH_ERR_CLUSTER_SETUP', `Schema ${schema} has no keyed actor tables.`, {
       hint: 'Check the URL and the schema. The tables are created when a tree first starts.',
     });
   }
-  if (!found.hasSchema) await query(`CREATE SCHEMA "${schema}"`);
+
+  if (!database.hasSchema) await query(`CREATE SCHEMA "${schema}"`);
   let reached = version;
   for (const { sql, oldest, isOptional } of migrations.slice(version))
     try {
@@ -206,6 +208,7 @@ export async function migrate(
       await query('ROLLBACK TO step');
       break;
     }
+
   await copyGrants(query, schema, {
     added: tablesOf(migrations.slice(1)),
     created: tablesOf(migrations.slice(version)),

@@ -5,25 +5,19 @@
  */
 import { pause } from '../../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
-import { RECORD_CHARS_WARNED } from '../../../../supervisor/durable/journal.ts';
 import { once } from '../../../../supervisor/keyed/loop.ts';
 import {
-  DELETED,
-  ID_PREFIX,
   LASTING_SUSPENSIONS,
   RELEASED,
   TAKES_COMMANDS,
 } from '../../../../supervisor/keyed/admin/operations-store.ts';
-import { CRASH_ID } from '../../../../supervisor/keyed/admin/last-crash.ts';
 import { releasesIn } from '../../../../supervisor/keyed/records.ts';
 import {
   REPLY_RETENTION_MS,
   REPLY_SLOT,
-  RECEIPT_SUFFIX,
   BATCH_CHARS_MAX,
   BATCH_MAX,
   CLEANED_MAX,
-  CONDITION_ROWS_MAX,
   ALL_INBOXES,
   ID_RETENTION_MS,
   MESSAGES_MAX,
@@ -33,9 +27,9 @@ import {
   SLOTS,
   type Changes,
   type ClusterStore,
+  type CommitResult,
   type FoundActor,
   type Hint,
-  type Message,
   type LoadedRow,
   type OptionalTable,
   type Process,
@@ -46,22 +40,23 @@ import {
 import { QUARANTINED_MAX } from '../../../../supervisor/index.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import { createSplitter } from '../journal/stored-parts.ts';
-import { rowsOf } from '../keyed/attempt-rows.ts';
 import { SEQ_MAX, backlogSql } from '../keyed/backlog.ts';
-import { REV, headIn, loaded, wholeRecord, withChecksum } from '../keyed/checksum.ts';
-import { binaryArray, rowOf, tableOf } from './arrays.postgres.ts';
+import { REV, headIn, loaded, wholeRecord } from '../keyed/checksum.ts';
+import { tableOf } from './arrays.postgres.ts';
+import { EVENT_ID, commitStatement, renumber, savingOutcomes } from './commit.postgres.ts';
 import { connectTo, type Connections, type Query } from './connections.postgres.ts';
 import { exceeding } from '../keyed/dead-letter-rules.ts';
 import { SENDER, TYPE_HASH, isReused, typeBitsOf } from '../keyed/event-ids.ts';
 import { MASK_BYTE, postgresOperations } from './operations.postgres.ts';
-import { HAS_LOG, addTables, optionalParts } from './optional-tables.postgres.ts';
-import { outcomesAmong, outcomesSql } from '../keyed/outcomes.ts';
+import { HAS_LOG, addTables } from './optional-tables.postgres.ts';
+import { outcomesSql } from '../keyed/outcomes.ts';
 import { firstPageSql } from '../keyed/pages.ts';
 import { recordReader, type PageSql } from './parts.postgres.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 import { presenceStore } from '../keyed/presence.ts';
 import { assertPrivileges } from './privileges.postgres.ts';
 import { MIGRATIONS, migrate, tablesOf, tablesOutdated } from './schema.postgres.ts';
+import { listOf } from './statement.postgres.ts';
 import { postWith } from './transaction.postgres.ts';
 
 /**
@@ -94,15 +89,6 @@ const SELECTED = `(${MASK_BYTE} NOT IN ('', '\\x00') AND path <> ALL ($2::text[]
 
 const NO_SUSPENSIONS = `(SELECT '' AS path, '' AS code, '' AS reason, now() AS at LIMIT 0)`;
 
-/** Reinserts the deleted messages in `from` with their `seq` shifted by `by`. */
-const renumber = (
-  from: string,
-  by: number,
-): string => `INSERT INTO @.mesh_mail (seq, at, slot, path, event)
-  OVERRIDING SYSTEM VALUE SELECT seq + ${by}, at, slot, path, event FROM ${from}`;
-
-const listOf = (sql: string): string => `(SELECT coalesce(json_agg(r), '[]') FROM (${sql}) AS r)`;
-
 /** Reads messages as one row, because `pg` spends more time on each row than on its bytes. */
 async function messagesWhere(
   query: Query,
@@ -112,122 +98,20 @@ async function messagesWhere(
   // The limit is a subquery, so that the planner walks the index instead of sorting, even without statistics.
   const oldest = `SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT (SELECT ${MESSAGES_MAX})`;
   // Paths outlive their batch, so they are not slices of one string. A corrupt event stays invalid JSON.
-  const [found] = await query<{ seqs: number[] | null; paths: string[]; events: string }>(
+  const [page] = await query<{ seqs: number[] | null; paths: string[]; events: string }>(
     `SELECT to_json(array_agg(seq)) AS seqs, to_json(array_agg(path)) AS paths,
       string_agg(replace(event, chr(1), chr(2)), chr(1)) AS events
     FROM (SELECT seq, path, event FROM ${firstPageSql(oldest, 'event', 'seq', BATCH_CHARS_MAX)}) AS page`,
     ...values,
   );
-  if (!found?.seqs) return [];
-  const events = found.events.split('\u0001');
-  return found.seqs.map((seq, at) => ({
+  if (!page?.seqs) return [];
+
+  const events = page.events.split('\u0001');
+  return page.seqs.map((seq, at) => ({
     seq,
-    path: found.paths[at] as string,
+    path: page.paths[at] as string,
     event: events[at] as string,
   }));
-}
-
-/** The ID in a message's `event`. */
-const EVENT_ID = `split_part(substr(event, ${ID_PREFIX.length + 1}), chr(9), 1)`;
-
-/** Returns the part of a statement that saves the outcomes among these messages, if there are any. */
-function savingOutcomes(values: unknown[], messages: readonly Message[], when: string): string[] {
-  const outcomes = outcomesAmong(messages);
-  if (outcomes.length === 0) return [];
-  return [
-    `UPDATE @.mesh_outcome SET outcome = r.event FROM ${tableOf(values, outcomes, { path: 'text', event: 'text' })}
-      WHERE address = r.path AND outcome IS NULL AND ${when}`,
-  ];
-}
-
-const FENCE = 'UPDATE @.mesh_node SET commits = $2 WHERE node = $1 AND commits < $2 RETURNING node';
-/** Follows the fence of a conditional commit. The limit is a subquery, as in `messagesWhere`. */
-const CONDITION = `INSERT INTO @.mesh_sender (sender, batch) SELECT $3, $4 FROM fence
-  WHERE (SELECT count(*) < ${CONDITION_ROWS_MAX} AND bool_or(path = $5) IS NOT TRUE FROM (
-    SELECT path FROM @.mesh_mail WHERE seq > 0 ORDER BY seq LIMIT (SELECT ${CONDITION_ROWS_MAX})) AS m)
-  ON CONFLICT (sender) DO UPDATE SET batch = $4, at = now() RETURNING 1`;
-
-/**
- * A condition that always holds. It selects LZ4 for this statement, if the server has it and no
- * method is configured. The default method takes three quarters of the time to commit a large record.
- */
-const USE_LZ4 = `(SELECT count(set_config(name, 'lz4', true)) >= 0 FROM pg_settings
-  WHERE name = 'default_toast_compression' AND source = 'default' AND 'lz4' = ANY (enumvals))`;
-
-/** Every part of a commit depends on its first part, the fence. */
-const isAlive = 'EXISTS (SELECT FROM part0)';
-
-/** Adds the parts of a commit that serve operators. `parts` and `values` belong to its statement. */
-function addOperations(
-  parts: string[],
-  values: unknown[],
-  changes: Changes,
-  hasLog: boolean,
-): void {
-  const { states, indexed, attempts, lifted, deleted, expired, dead } = changes;
-  /** Returns the name of the part. */
-  const add = (part: string): string => `part${parts.push(part) - 1}`;
-  const among = (paths: readonly string[]): string =>
-    `path = ANY ($${values.push(paths)}::text[]) AND ${isAlive}`;
-  const deadLetter = (from: string): void => {
-    const deadLetters = add(
-      `INSERT INTO @.mesh_dead_letter (path, event, reason) ${from} RETURNING path, event`,
-    );
-    add(`DELETE FROM @.mesh_id WHERE (path, id) IN (SELECT path, ${EVENT_ID}
-      FROM ${deadLetters} WHERE starts_with(event, '${ID_PREFIX}'))`);
-  };
-  if (dead.length > 0)
-    deadLetter(`SELECT * FROM json_to_recordset($${values.push(JSON.stringify(dead))})
-      AS r (path text, event text, reason text) WHERE ${isAlive}`);
-  if (states.size > 0) {
-    const columns = {
-      path: 'text',
-      state: 'text',
-      sinceMs: 'float8',
-      expiresAtMs: 'float8',
-    } as const;
-    add(`INSERT INTO @.mesh_state AS s (path, state, since, expires_at)
-      SELECT path, state, sinceMs, expiresAtMs FROM ${tableOf(values, [...states.values()], columns)} WHERE ${isAlive}
-      ON CONFLICT (path) DO UPDATE SET state = excluded.state, expires_at = excluded.expires_at,
-        since = CASE WHEN s.state = excluded.state THEN s.since ELSE excluded.since END`);
-  }
-  if (indexed.length > 0)
-    add(`INSERT INTO @.mesh_indexed (slot, owner) SELECT unnest($${values.push(indexed)}::int[]), node FROM part0
-      ON CONFLICT (slot) DO UPDATE SET owner = excluded.owner`);
-  if (attempts.size > 0) {
-    const table = tableOf(values, rowsOf(attempts), {
-      path: 'text',
-      slot: 'int',
-      attempts: 'int',
-    });
-    add(`INSERT INTO @.mesh_attempt (path, slot, attempts) SELECT path, slot, attempts FROM ${table}
-      WHERE attempts > 0 AND ${isAlive} ON CONFLICT (path) DO UPDATE SET attempts = excluded.attempts`);
-    add(
-      `DELETE FROM @.mesh_attempt WHERE path IN (SELECT path FROM ${table} WHERE attempts = 0) AND ${isAlive}`,
-    );
-  }
-  if (lifted.length > 0) {
-    const chosen = among(lifted);
-    add(`DELETE FROM @.mesh_hold WHERE ${chosen}`);
-    add(
-      renumber(
-        add(`DELETE FROM @.mesh_mail WHERE seq < 0 AND ${chosen} RETURNING *`),
-        PARKED_OFFSET,
-      ),
-    );
-  }
-  if (expired.length > 0) {
-    const chosen = among(expired.map(({ path }) => path));
-    for (const table of ['state', 'quarantine']) add(`DELETE FROM @.mesh_${table} WHERE ${chosen}`);
-  }
-  if (deleted.length > 0) {
-    const chosen = among(deleted);
-    for (const table of ['actor', 'state', 'hold', 'quarantine', 'id'])
-      add(`DELETE FROM @.mesh_${table} WHERE ${chosen}`);
-    if (hasLog) add(`DELETE FROM @.mesh_event WHERE ${chosen}`);
-    const mailRows = add(`DELETE FROM @.mesh_mail WHERE ${chosen} RETURNING *`);
-    deadLetter(`SELECT path, event, '${DELETED}' FROM ${mailRows} ORDER BY seq`);
-  }
 }
 
 /**
@@ -241,11 +125,11 @@ export async function openPostgresStore(
   const connections = await connectTo(url, schema, { acceptsStandby: !creates });
   try {
     const version = await once('Opening the journal in PostgreSQL', async () => {
-      const found = await connections.exclusively((query) =>
+      const reached = await connections.exclusively((query) =>
         migrate(query, schema, migrations, creates),
       );
       if (creates && owns) await assertPrivileges(connections.query, schema, tablesOf(migrations));
-      return found;
+      return reached;
     });
     return storeOn(connections, schema, version);
   } catch (error) {
@@ -258,9 +142,10 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
   // Commands read the tables without migrating them.
   const suspensions = version > 1 ? '@.mesh_hold' : NO_SUSPENSIONS;
   const { query, read, writeSlowly, exclusively } = connections;
-  const one = async <Row>(sql: string, ...values: unknown[]) =>
+  const queryRow = async <Row>(sql: string, ...values: unknown[]) =>
     (await query<Row>(sql, ...values))[0] as Row;
   const readRecords = recordReader(read);
+
   const lockPrefix = `mycelium ${schema} `;
   /** The optional tables that are known to exist. */
   const tables = new Set<OptionalTable>();
@@ -273,6 +158,21 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     // If this fails, or the role does not own the table, autovacuum cleans up later.
     void writeSlowly('VACUUM (SKIP_LOCKED) @.mesh_mail').catch(() => {});
   };
+
+  /**
+   * Finds out why a commit wrote nothing. This takes a separate statement, because the commit may have
+   * waited for the row and cannot see what happened in the meantime. It writes, so that it returns
+   * only once a synchronous standby also has the earlier attempt.
+   */
+  async function explainSkippedCommit(node: number, { condition }: Changes): Promise<CommitResult> {
+    const touch = 'UPDATE @.mesh_node SET commits = commits WHERE node = $1 RETURNING node';
+    const isMember = (await query(touch, node)).length > 0;
+    if (!condition) return isMember ? 'committed' : 'evicted';
+
+    const sent = 'UPDATE @.mesh_sender SET at = at WHERE sender = $1 AND batch = $2 RETURNING 1';
+    if ((await query(sent, condition.sender, condition.batch)).length > 0) return 'committed';
+    return isMember ? 'refused' : 'evicted';
+  }
 
   return {
     ...postgresOperations(connections, version, tables),
@@ -311,7 +211,12 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const sql = `WITH replaced AS (DELETE FROM @.mesh_node WHERE name = $1 AND $3)
         INSERT INTO @.mesh_node (name, lease_until) VALUES ($1, clock_timestamp() + $2 * ${MS})
         RETURNING node, current_database() AS database`;
-      const joined = await one<{ node: number; database: string }>(sql, name, leaseMs, replaces);
+      const joined = await queryRow<{ node: number; database: string }>(
+        sql,
+        name,
+        leaseMs,
+        replaces,
+      );
       database = joined.database;
       return joined.node;
     },
@@ -336,17 +241,18 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const isGone = `CASE WHEN versions ->> '${TAKES_COMMANDS}' = ${SERVER_RUN}
         THEN pg_try_advisory_xact_lock_shared(hashtextextended($1 || inbox, 0)) END`;
       const lease = `node || ' ' || extract(epoch FROM lease_until)`;
-      const found = await query<{ lease: string }>(
+      const disconnected = await query<{ lease: string }>(
         `SELECT ${lease} AS lease FROM @.mesh_node WHERE ${isGone}`,
         lockPrefix,
       );
-      if (found.length === 0) return [];
+      if (disconnected.length === 0) return [];
+
       await pause(systemClock, RECONNECT_MS);
       const rows = await query<{ name: string }>(
         `DELETE FROM @.mesh_node WHERE node IN (SELECT node FROM @.mesh_node
           WHERE ${lease} = ANY ($2::text[]) AND ${isGone} FOR UPDATE SKIP LOCKED) RETURNING name`,
         lockPrefix,
-        found.map((one) => one.lease),
+        disconnected.map((row) => row.lease),
       );
       return rows.map(({ name }) => name);
     },
@@ -362,7 +268,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     async layout() {
       const slots =
         'SELECT owner, version, array_agg(slot) AS slots FROM @.mesh_slot GROUP BY 1, 2';
-      const { processes, groups } = await one<{
+      const { processes, groups } = await queryRow<{
         processes: Process[];
         groups: (Omit<Slot, 'slot'> & { slots: number[] })[];
       }>(`SELECT ${listOf(PROCESSES)} AS processes, ${listOf(slots)} AS groups`);
@@ -400,11 +306,13 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const turn = `turn AS (INSERT INTO @.mesh_sender AS s (sender, batch) VALUES ($1, $2)
         ON CONFLICT (sender) DO UPDATE SET batch = $2, at = now() WHERE s.batch < $2 RETURNING 1)${saved.join()}`;
       const store = 'INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event';
+
       if (messages.every(({ id }) => id === undefined)) {
         const table = tableOf(values, messages, columns);
         await query(`WITH ${turn} ${store} FROM ${table} WHERE ${isTurn} ORDER BY n`, ...values);
         return [];
       }
+
       const isAwaited = messages.some(({ outcomeAt }) => outcomeAt);
       const more = isAwaited
         ? ({ id: 'text', outcomeAt: 'text' } as const)
@@ -413,6 +321,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const table = tableOf(values, rows, { ...columns, ...more, bits: 'bigint' });
       const awaited = `awaited AS (INSERT INTO @.mesh_outcome (address, path, id)
         SELECT outcomeAt, path, id FROM letters JOIN fresh USING (path, id) WHERE outcomeAt IS NOT NULL),`;
+
       // All senders insert IDs in the same order, so they cannot deadlock.
       const sql = `WITH ${turn}, letters AS (SELECT * FROM ${table} WHERE ${isTurn}),
         fresh AS (INSERT INTO @.mesh_id (path, id, sender, batch)
@@ -423,6 +332,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         SELECT (SELECT coalesce(json_agg(n - 1), '[]') FROM known) AS known FROM turn`;
       const [first] = await query<{ known: number[] }>(sql, ...values);
       if (first) return first.known;
+
       // The batch was already stored, but the response was lost. Its own IDs do not count as
       // duplicates.
       const own: unknown[] = [sender, batch];
@@ -492,7 +402,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         AND NOT EXISTS (SELECT FROM @.mesh_hold WHERE path = a.path OFFSET 0) AND wake_at`;
       const sql = `SELECT to_json(ARRAY(SELECT path ${from} BETWEEN $5 AND $4 ORDER BY wake_at LIMIT ${BATCH_MAX})) AS paths,
         (SELECT wake_at ${from} > $4 ORDER BY wake_at LIMIT 1) AS "nextMs"`;
-      return one(sql, slots, except, also, nowMs, fromMs);
+      return queryRow(sql, slots, except, also, nowMs, fromMs);
     },
 
     waitingCalls({ slots, except, also, fromMs = -Infinity }, name, limit) {
@@ -503,26 +413,30 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return query(sql, slots, except, also, name, limit, fromMs);
     },
 
-    async load(known) {
+    async load(revisions) {
       const values: unknown[] = [];
-      const wanted = known.map(({ path, rev, split }) => ({
+      const wanted = revisions.map(({ path, rev, split }) => ({
         path,
         rev,
         ids: split && [...split.parts.keys()].join(' '),
       }));
       const table = tableOf(values, wanted, { path: 'text', rev: 'bigint', ids: 'text' });
+
       // LIMIT keeps the planner from scanning all actors for a hash join.
-      const found = `SELECT n, path, ids, record, coalesce(a.rev, 0) AS rev, wake_at AS "wakeAtMs", expires_at AS "expiresAtMs",
+      const newer = `SELECT n, path, ids, record, coalesce(a.rev, 0) AS rev, wake_at AS "wakeAtMs", expires_at AS "expiresAtMs",
           code IS NOT NULL AS "isHeld", code AS "heldCode", reason AS "heldReason" FROM ${table}
         LEFT JOIN LATERAL (SELECT record, ${REV} AS rev, wake_at, expires_at FROM @.mesh_actor AS a WHERE path = r.path LIMIT 1) AS a ON true
         LEFT JOIN LATERAL (SELECT code, reason FROM ${suspensions} AS h WHERE path = r.path LIMIT 1) AS h ON true
         WHERE coalesce(a.rev, CASE WHEN code IS NOT NULL THEN 0 END) > r.rev OR (a.rev IS NULL AND r.rev > 0)`;
       const rows = await readRecords<LoadedRow>((page) => [
         `SELECT path, record, parts, rev, "wakeAtMs", "expiresAtMs", "isHeld", "heldCode", "heldReason",
-          bytes >= ${PAGE_BYTES_MAX} AS "endsPage" FROM (${page(found, 'n', 'page.ids')}) AS page ORDER BY n`,
+          bytes >= ${PAGE_BYTES_MAX} AS "endsPage" FROM (${page(newer, 'n', 'page.ids')}) AS page ORDER BY n`,
         ...values,
       ]);
-      const splits = new Map(known.flatMap(({ path, split }) => (split ? [[path, split]] : [])));
+
+      const splits = new Map(
+        revisions.flatMap(({ path, split }) => (split ? [[path, split]] : [])),
+      );
       return rows.map(([row, parts]) => loaded(row, parts, splits.get(row.path)?.parts));
     },
 
@@ -542,166 +456,28 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       await query(sql, path, JSON.stringify(release));
     },
 
-    /**
-     * The first part of the statement is the fence. The DELETE that evicts a process waits for a
-     * commit in progress, and a later commit finds no row and writes nothing. A wrong `rev` or a
-     * missing message fails the whole statement.
-     */
     async commit(node, number, changes) {
-      const {
-        actors,
-        consumed,
-        messages,
-        results,
-        quarantined,
-        versions,
-        parked,
-        woken,
-        releaseScans,
-      } = changes;
-      const values: unknown[] = [node, number];
-      const { condition } = changes;
-      if (condition) values.push(condition.sender, condition.batch, condition.path);
-      const parts = [condition ? CONDITION : FENCE];
-      const json = (rows: readonly object[]) =>
-        `json_to_recordset($${values.push(JSON.stringify(rows))})`;
-      const written = [...actors.values()];
-      const unchanged = written.filter(({ isUnchanged }) => isUnchanged);
-      if (written.length > unchanged.length) {
-        const changed = written
-          .filter(({ isUnchanged }) => !isUnchanged)
-          .map(({ path, slot, rev, wakeAtMs, expiresAtMs, record, split }) => ({
-            path,
-            slot,
-            rev,
-            wakeAtMs,
-            expiresAtMs,
-            record: withChecksum(split?.head ?? record),
-          }));
-        const columns = {
-          path: 'text',
-          slot: 'int',
-          rev: 'bigint',
-          wakeAtMs: 'float8',
-          expiresAtMs: 'float8',
-          record: 'text',
-        } as const;
-        const [only] = changed.length === 1 ? changed : [];
-        const table = only ? rowOf(values, only, columns) : tableOf(values, changed, columns);
-        const isLarge = changed.some(({ record }) => record && record.length > RECORD_CHARS_WARNED);
-        parts.push(`INSERT INTO @.mesh_actor AS a (path, slot, rev, wake_at, expires_at, record)
-          SELECT path, slot, rev, wakeAtMs, expiresAtMs, record FROM ${table}
-          WHERE ${isAlive} ${isLarge ? `AND ${USE_LZ4}` : ''}
-          ON CONFLICT (path) DO UPDATE SET rev = CASE WHEN ${REV} + 1 = excluded.rev THEN excluded.rev END,
-            wake_at = excluded.wake_at, expires_at = excluded.expires_at, record = excluded.record`);
-      }
-      const checks: string[] = [];
-      const checkNext = ({ length }: readonly unknown[]): void => {
-        if (length > 0)
-          checks.push(`1 / (SELECT count(*) = ${length} FROM part${parts.length})::int`);
-      };
-      // An upsert uses the index, whatever plan is cached. If it inserts a row, it divides by zero.
-      if (unchanged.length > 0)
-        parts.push(`INSERT INTO @.mesh_actor AS a (path, slot, rev, wake_at) SELECT path, slot, rev, wakeAtMs
-          FROM ${tableOf(values, unchanged, { path: 'text', slot: 'int', rev: 'bigint', wakeAtMs: 'float8' })} WHERE ${isAlive}
-          ON CONFLICT (path) DO UPDATE SET rev = CASE WHEN ${REV} = excluded.rev THEN a.rev END, wake_at = excluded.wake_at
-          RETURNING 1 / (a.record IS NOT NULL)::int`);
-      checkNext(changes.expired);
-      if (changes.expired.length > 0)
-        parts.push(`DELETE FROM @.mesh_actor AS a USING ${json(changes.expired)} AS r (path text, rev bigint)
-          WHERE (a.path, ${REV}) = (r.path, r.rev) AND ${isAlive} RETURNING 1`);
-      checkNext(consumed);
-      // Use a subquery, so that the planner picks the index however many messages are queued.
-      if (consumed.length > 0)
-        parts.push(`DELETE FROM @.mesh_mail
-          WHERE seq = ANY ((SELECT $${values.push(binaryArray('bigint', consumed))}::bigint[])::bigint[]) AND ${isAlive}
-            AND NOT EXISTS (SELECT FROM @.mesh_hold AS h WHERE h.path = mesh_mail.path AND code IN ${LASTING_SUSPENSIONS}) RETURNING 1`);
-      if (messages.length > 0)
-        parts.push(`INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event
-          FROM ${tableOf(values, messages, { slot: 'int', path: 'text', event: 'text' })}
-          WHERE ${isAlive} ORDER BY n`);
-      parts.push(...savingOutcomes(values, messages, isAlive));
-      if (changes.receipts.length > 0 && version >= 4)
-        parts.push(`INSERT INTO @.mesh_outcome (address, path, id, outcome)
-          SELECT path || '//' || id || '${RECEIPT_SUFFIX}', path, id, outcome
-          FROM ${tableOf(values, changes.receipts, { path: 'text', id: 'text', outcome: 'text' })}
-          JOIN @.mesh_id USING (path, id) WHERE ${isAlive} ON CONFLICT DO NOTHING`);
-      if (changes.crashes.size > 0 && version >= 4) {
-        const table = tableOf(values, [...changes.crashes.values()], {
-          path: 'text',
-          crash: 'text',
-        });
-        parts.push(
-          `INSERT INTO @.mesh_id (path, id, sender, batch) SELECT path, '${CRASH_ID}', 0, 0 FROM ${table}
-            WHERE ${isAlive} ON CONFLICT (path, id) DO UPDATE SET at = now()`,
-          `INSERT INTO @.mesh_outcome SELECT path || '//${CRASH_ID}', path, '${CRASH_ID}', crash FROM ${table}
-            WHERE ${isAlive} ON CONFLICT (address) DO UPDATE SET outcome = excluded.outcome`,
-        );
-      }
-      // A reader may be deleting the same replies, and waiting for it could deadlock.
-      if (changes.deliveredReplies.length > 0)
-        parts.push(`DELETE FROM @.mesh_mail WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.mesh_mail WHERE slot = ${REPLY_SLOT}
-          AND path = ANY ($${values.push(changes.deliveredReplies)}::text[]) AND ${isAlive} FOR UPDATE SKIP LOCKED))`);
-      checkNext(results);
-      if (results.length > 0)
-        parts.push(`UPDATE @.mesh_command AS c SET result = r.result FROM ${json(results)} AS r (seq bigint, result text)
-          WHERE c.seq = r.seq AND c.result IS NULL AND ${isAlive} RETURNING 1`);
-      addOperations(parts, values, changes, tables.has('mesh_event'));
-      parts.push(...optionalParts(values, changes, isAlive));
-      // The statement still sees the messages that it deletes.
-      if (changes.deleted.length > 0)
-        checks.push(
-          `${listOf(`SELECT DISTINCT ON (path) path, event FROM @.mesh_mail
-          WHERE path = ANY ($${values.push(changes.deleted)}::text[]) ORDER BY path, seq LIMIT ${SHOWN_MAX}`)} AS abandoned`,
-        );
-      if (quarantined.length > 0)
-        parts.push(`INSERT INTO @.mesh_quarantine (path, record, code)
-          SELECT * FROM ${json(quarantined)} AS r (path text, record text, code text) WHERE ${isAlive}`);
-      if (versions.length > 0)
-        parts.push(`UPDATE @.mesh_slot AS s SET version = r.version
-          FROM ${json(versions)} AS r (slot int, version text) WHERE s.slot = r.slot AND ${isAlive}`);
-      if (changes.suspensions.length > 0)
-        parts.push(`INSERT INTO @.mesh_hold (path, slot, code, reason)
-          SELECT * FROM ${json(changes.suspensions)} AS r (path text, slot int, code text, reason text)
-          WHERE ${isAlive} ON CONFLICT (path) DO UPDATE SET code = excluded.code, reason = excluded.reason, at = now()`);
-      if (parked.length > 0)
-        parts.push(
-          `DELETE FROM @.mesh_mail WHERE seq = ANY ((SELECT $${values.push(parked)}::bigint[])::bigint[])
-            AND path IN (SELECT path FROM @.mesh_hold) AND ${isAlive} RETURNING *`,
-          renumber(`part${parts.length}`, -PARKED_OFFSET),
-        );
-      if (woken.length > 0)
-        parts.push(
-          `UPDATE @.mesh_actor SET wake_at = 0 WHERE path = ANY ($${values.push(woken)}::text[]) AND ${isAlive}`,
-        );
-      if (releaseScans.size > 0)
-        parts.push(`INSERT INTO @.mesh_survey (slot, release)
-          SELECT * FROM ${json(Array.from(releaseScans, ([slot, release]) => ({ slot, release })))} AS r (slot int, release text)
-          WHERE ${isAlive} ON CONFLICT (slot) DO UPDATE SET release = excluded.release`);
-      const sql = `WITH ${condition ? `fence AS (${FENCE}),` : ''} ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT ${checks.join()} FROM part0`;
+      const { condition, consumed, parked, deliveredReplies } = changes;
+      const { sql, values } = commitStatement(node, number, changes, {
+        hasOutcomes: version >= 4,
+        hasLog: tables.has('mesh_event'),
+      });
       // A plan for these tables that was made while they were small would scan them.
       const keepsPlan = condition && !/@\.mesh_(call|field|part)\b/.test(sql);
+      const run = keepsPlan ? connections.prepared : query;
+
       try {
-        const [row] = await (keepsPlan ? connections.prepared : query)<
-          Partial<Pick<Changes, 'abandoned'>>
-        >(sql, ...values);
+        const [row] = await run<Partial<Pick<Changes, 'abandoned'>>>(sql, ...values);
         if (row?.abandoned) changes.abandoned.push(...row.abandoned);
-        vacuumAfter(consumed.length + parked.length + changes.deliveredReplies.length);
+        vacuumAfter(consumed.length + parked.length + deliveredReplies.length);
         if (row) return 'committed';
       } catch (error) {
         if (!STALE.has(codeOf(error))) throw error;
         connections.reconnect();
         return 'stale';
       }
-      // Use a separate statement, because the first may have waited for the row and cannot see what
-      // happened in the meantime. It writes, so that it returns only once a synchronous standby
-      // also has the earlier attempt.
-      const touch = 'UPDATE @.mesh_node SET commits = commits WHERE node = $1 RETURNING node';
-      const isMember = (await query(touch, node)).length > 0;
-      if (!condition) return isMember ? 'committed' : 'evicted';
-      const sent = 'UPDATE @.mesh_sender SET at = at WHERE sender = $1 AND batch = $2 RETURNING 1';
-      if ((await query(sent, condition.sender, condition.batch)).length > 0) return 'committed';
-      return isMember ? 'refused' : 'evicted';
+
+      return explainSkippedCommit(node, changes);
     },
 
     async cleanUp(nowMs, rules = []) {
@@ -724,17 +500,19 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         mesh_quarantine: `path IN (SELECT path FROM @.mesh_actor WHERE expires_at <= $1)
           OR (SELECT count(*) FROM @.mesh_quarantine WHERE path = t.path AND seq > t.seq) >= ${QUARANTINED_MAX}`,
       });
+
       const parts = [...dead, ...others].map(
         ([table, where], at) => `part${at} AS (DELETE FROM @.${table} WHERE ctid = ANY (ARRAY(
           SELECT ctid FROM @.${table} AS t WHERE ${where} LIMIT ${CLEANED_MAX} FOR UPDATE SKIP LOCKED)) RETURNING 1)`,
       );
       const sizes = parts.map((_, at) => `(SELECT count(*) FROM part${at})`);
       const sql = `WITH ${parts.join(', ')} SELECT to_json(ARRAY[${sizes.join(', ')}]) AS counts, ${HAS_LOG}`;
-      const { counts, hasLog } = await one<{ counts: number[]; hasLog: boolean }>(
+      const { counts, hasLog } = await queryRow<{ counts: number[]; hasLog: boolean }>(
         sql,
         nowMs,
         ...rules.map(({ supervisor }) => supervisor),
       );
+
       if (hasLog) tables.add('mesh_event');
       return { hasMore: counts.includes(CLEANED_MAX), dropped: counts.slice(0, rules.length) };
     },
@@ -758,6 +536,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         (SELECT count(*) FROM ${suspensions} AS h) AS "heldCount",
         ${list('path, code, reason', `${suspensions} AS h`, 'at DESC, path')} AS held,
         ${list('path, code', '@.mesh_quarantine', 'seq DESC')} AS quarantined`);
+
       const count = `SELECT count(*) AS actors FROM @.mesh_actor WHERE path > $1 || '/' AND path < $1 || '0'`;
       for (const supervisor of overview?.supervisors ?? [])
         Object.assign(supervisor, ...(await read<object>(count, supervisor.path)));
@@ -782,15 +561,19 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     restore: (path) =>
       exclusively(async (query) => {
         // No process can acquire the slot while it is locked.
-        const [found] = await query<{ seq: number; owner: number | null }>(
+        const [quarantined] = await query<{ seq: number; owner: number | null }>(
           `SELECT seq, owner FROM @.mesh_quarantine JOIN @.mesh_actor USING (path) JOIN @.mesh_slot AS s USING (slot)
             WHERE path = $1 ORDER BY seq DESC LIMIT 1 FOR UPDATE OF s`,
           path,
         );
-        if (!found) return 'not_found';
-        await query('DELETE FROM @.mesh_node WHERE node = $1 AND lease_until < now()', found.owner);
-        if ((await query('SELECT FROM @.mesh_node WHERE node = $1', found.owner)).length > 0)
+        if (!quarantined) return 'not_found';
+        await query(
+          'DELETE FROM @.mesh_node WHERE node = $1 AND lease_until < now()',
+          quarantined.owner,
+        );
+        if ((await query('SELECT FROM @.mesh_node WHERE node = $1', quarantined.owner)).length > 0)
           return 'owned';
+
         const current = 'SELECT path, record FROM @.mesh_actor WHERE path = $1';
         const [[{ record }, parts] = [{ record: null }, () => []]] = await readRecords(
           (page) => [page(current, 'path'), path],
@@ -802,9 +585,10 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
           UPDATE @.mesh_actor SET record = (SELECT record FROM old), rev = rev + 1, wake_at = 0, expires_at = NULL
           WHERE path = $1 RETURNING left(record, 64) AS record`,
           path,
-          found.seq,
+          quarantined.seq,
           wholeRecord(record, parts),
         );
+
         if (parts().length > 0 && !headIn(restored?.record ?? null))
           await query('DELETE FROM @.mesh_part WHERE path = $1', path);
         if (version > 2)

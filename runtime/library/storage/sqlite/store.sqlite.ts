@@ -164,8 +164,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     Object.values(prepared(sql).get(...values) ?? {})[0] as Value;
   const atomic = async <Result>(work: () => Result): Promise<Result> => db.transaction(work);
 
-  const withParts = (row: LoadedRow, known?: Parts): LoadedRow =>
-    loaded(row, () => partRows(db, 'mesh_part', row.path, known), known);
+  const withParts = (row: LoadedRow, cached?: Parts): LoadedRow =>
+    loaded(row, () => partRows(db, 'mesh_part', row.path, cached), cached);
 
   const leaseUntil = (leaseMs: number) => (leaseMs < Infinity ? clock.now() + leaseMs : null);
   const withVersions = <Row>(sql: string, ...values: SQLInputValue[]): Row[] =>
@@ -237,6 +237,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         node,
         JSON.stringify(changes.indexed),
       );
+
     for (const { path, slot, attempts } of changes.attempts.size > 0
       ? rowsOf(changes.attempts)
       : [])
@@ -251,6 +252,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         crash,
       );
     }
+
     if (changes.lifted.length > 0) lift(`path IN ${LIST}`, JSON.stringify(changes.lifted));
     if (changes.deleted.length > 0) {
       const paths = JSON.stringify(changes.deleted);
@@ -263,15 +265,88 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         run(`DELETE FROM mesh_${table} WHERE path IN ${LIST}`, paths);
       if (hasLog) run(`DELETE FROM mesh_event WHERE path IN ${LIST}`, paths);
     }
+
     for (const { path, rev } of changes.expired) {
       if (!run(`DELETE FROM mesh_actor AS a WHERE path = ? AND ${REV} = ?`, path, rev))
         throw new StaleCommit();
       for (const table of ['state', 'quarantine'])
         run(`DELETE FROM mesh_${table} WHERE path = ?`, path);
     }
+
     for (const { seq, result } of changes.results)
       if (!run('UPDATE mesh_command SET result = ? WHERE seq = ? AND result IS NULL', result, seq))
         throw new StaleCommit();
+  };
+
+  /** Returns the result of a commit that must write nothing, or else `open`. */
+  const passFence = (
+    node: number,
+    number: number,
+    { condition }: Changes,
+  ): CommitResult | 'open' => {
+    if (!run('UPDATE mesh_node SET commits = ?2 WHERE node = ?1 AND commits < ?2', node, number)) {
+      const sent = 'SELECT 1 FROM mesh_sender WHERE sender = ? AND batch = ?';
+      if (condition && value(sent, condition.sender, condition.batch)) return 'committed';
+      if (!value('SELECT 1 FROM mesh_node WHERE node = ?', node)) return 'evicted';
+      return condition ? 'refused' : 'committed';
+    }
+
+    if (condition) {
+      const isSatisfied = `SELECT count(*) < ${CONDITION_ROWS_MAX} AND NOT total(path = ?)
+            FROM (SELECT path FROM mesh_mail WHERE seq > 0 LIMIT ${CONDITION_ROWS_MAX})`;
+      if (!value(isSatisfied, condition.path)) return 'refused';
+      countBatch(condition.sender, condition.batch);
+    }
+    return 'open';
+  };
+
+  const commitActors = (changes: Changes): void => {
+    for (const row of changes.actors.values()) {
+      const { path, slot, rev, wakeAtMs, expiresAtMs, record, split } = row;
+      const written = row.isUnchanged
+        ? run(TOUCH, wakeAtMs, path, rev)
+        : run(WRITE, path, slot, rev, wakeAtMs, expiresAtMs, withChecksum(split?.head ?? record));
+      if (!written) throw new StaleCommit();
+    }
+  };
+
+  const commitMessages = (changes: Changes): void => {
+    const consume = `DELETE FROM mesh_mail WHERE seq IN ${LIST} AND NOT EXISTS (
+          SELECT 1 FROM mesh_hold WHERE path = mesh_mail.path AND code IN ${LASTING_SUSPENSIONS})`;
+    if (run(consume, JSON.stringify(changes.consumed)) < changes.consumed.length)
+      throw new StaleCommit();
+    if (changes.deliveredReplies.length > 0)
+      run(
+        `DELETE FROM mesh_mail WHERE slot = ${REPLY_SLOT} AND path IN ${LIST}`,
+        JSON.stringify(changes.deliveredReplies),
+      );
+
+    addMessages(changes.messages);
+    for (const { path, event, reason } of changes.dead) deadLetter(path, event, reason);
+  };
+
+  /** Writes what the owner has decided about incompatible, suspended and sleeping actors. */
+  const commitSupervision = (changes: Changes): void => {
+    for (const { path, record, code } of changes.quarantined) quarantine(path, record, code);
+    for (const { slot, version } of changes.versions)
+      run('UPDATE mesh_slot SET version = ? WHERE slot = ?', version, slot);
+
+    for (const { path, slot, code, reason } of changes.suspensions)
+      run(
+        'INSERT OR REPLACE INTO mesh_hold VALUES (?, ?, ?, ?, ?)',
+        path,
+        slot,
+        code,
+        reason,
+        clock.now(),
+      );
+    const park = `UPDATE mesh_mail SET seq = seq - ${PARKED_OFFSET}
+          WHERE seq = ? AND CAST(ifnull(path, '') AS TEXT) IN (SELECT path FROM mesh_hold)`;
+    for (const seq of changes.parked) run(park, seq);
+
+    for (const path of changes.woken) run('UPDATE mesh_actor SET wake_at = 0 WHERE path = ?', path);
+    for (const releaseScan of changes.releaseScans)
+      run('INSERT OR REPLACE INTO mesh_survey VALUES (?, ?)', ...releaseScan);
   };
 
   const register = (path: string): number => {
@@ -497,66 +572,12 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
 
     commit: (node, number, changes) =>
       atomic((): CommitResult => {
-        const { condition } = changes;
-        if (
-          !run('UPDATE mesh_node SET commits = ?2 WHERE node = ?1 AND commits < ?2', node, number)
-        ) {
-          const sent = 'SELECT 1 FROM mesh_sender WHERE sender = ? AND batch = ?';
-          if (condition && value(sent, condition.sender, condition.batch)) return 'committed';
-          if (!value('SELECT 1 FROM mesh_node WHERE node = ?', node)) return 'evicted';
-          return condition ? 'refused' : 'committed';
-        }
-        if (condition) {
-          const isSatisfied = `SELECT count(*) < ${CONDITION_ROWS_MAX} AND NOT total(path = ?)
-            FROM (SELECT path FROM mesh_mail WHERE seq > 0 LIMIT ${CONDITION_ROWS_MAX})`;
-          if (!value(isSatisfied, condition.path)) return 'refused';
-          countBatch(condition.sender, condition.batch);
-        }
-        for (const row of changes.actors.values()) {
-          const { path, slot, rev, wakeAtMs, expiresAtMs, record, split } = row;
-          const written = row.isUnchanged
-            ? run(TOUCH, wakeAtMs, path, rev)
-            : run(
-                WRITE,
-                path,
-                slot,
-                rev,
-                wakeAtMs,
-                expiresAtMs,
-                withChecksum(split?.head ?? record),
-              );
-          if (!written) throw new StaleCommit();
-        }
-        const consume = `DELETE FROM mesh_mail WHERE seq IN ${LIST} AND NOT EXISTS (
-          SELECT 1 FROM mesh_hold WHERE path = mesh_mail.path AND code IN ${LASTING_SUSPENSIONS})`;
-        if (run(consume, JSON.stringify(changes.consumed)) < changes.consumed.length)
-          throw new StaleCommit();
-        if (changes.deliveredReplies.length > 0)
-          run(
-            `DELETE FROM mesh_mail WHERE slot = ${REPLY_SLOT} AND path IN ${LIST}`,
-            JSON.stringify(changes.deliveredReplies),
-          );
-        addMessages(changes.messages);
-        for (const { path, event, reason } of changes.dead) deadLetter(path, event, reason);
-        for (const { path, record, code } of changes.quarantined) quarantine(path, record, code);
-        for (const { slot, version } of changes.versions)
-          run('UPDATE mesh_slot SET version = ? WHERE slot = ?', version, slot);
-        for (const { path, slot, code, reason } of changes.suspensions)
-          run(
-            'INSERT OR REPLACE INTO mesh_hold VALUES (?, ?, ?, ?, ?)',
-            path,
-            slot,
-            code,
-            reason,
-            clock.now(),
-          );
-        const park = `UPDATE mesh_mail SET seq = seq - ${PARKED_OFFSET}
-          WHERE seq = ? AND CAST(ifnull(path, '') AS TEXT) IN (SELECT path FROM mesh_hold)`;
-        for (const seq of changes.parked) run(park, seq);
-        for (const path of changes.woken)
-          run('UPDATE mesh_actor SET wake_at = 0 WHERE path = ?', path);
-        for (const releaseScan of changes.releaseScans)
-          run('INSERT OR REPLACE INTO mesh_survey VALUES (?, ?)', ...releaseScan);
+        const fence = passFence(node, number, changes);
+        if (fence !== 'open') return fence;
+
+        commitActors(changes);
+        commitMessages(changes);
+        commitSupervision(changes);
         writeOptionalRows(run, changes);
         commitOperations(node, changes);
         return 'committed';
