@@ -41,8 +41,8 @@ export class Snapshots {
   /** Caches a row that was committed or read, and notifies its observers. */
   remember(row: ActorRow): void {
     const { path } = row;
-    const known = this.#rowOf(path);
-    const newest = known && known.rev >= row.rev ? known : row;
+    const cached = this.#rowOf(path);
+    const newest = cached && cached.rev >= row.rev ? cached : row;
     this.#chars += sizeOf(newest) - sizeOf(this.#rows.get(path));
     this.#rows.set(path, newest);
     if (this.#chars > CACHE_CHARS_MAX) {
@@ -111,7 +111,8 @@ export class Snapshots {
   async #poll(): Promise<number> {
     const { store, pollMs } = this.#scope;
     if (this.#observers.size === 0) return Infinity;
-    const known = Array.from(this.#observers, ([path, observers]) => ({
+
+    const revisions = Array.from(this.#observers, ([path, observers]) => ({
       path,
       rev: [...observers.values()].reduce((a, b) => Math.min(a, b)),
       split: this.#splitOf(path),
@@ -120,13 +121,14 @@ export class Snapshots {
     const informed = new Map(
       Array.from(this.#observers, ([path, observers]) => [
         path,
-        [...observers.keys()].filter((one) => observers.get(one)),
+        [...observers.keys()].filter((observer) => observers.get(observer)),
       ]),
     );
-    const fromStart = new Set(known.filter(({ rev }) => rev === 0).map(({ path }) => path));
+    const fromStart = new Set(revisions.filter(({ rev }) => rev === 0).map(({ path }) => path));
+
     const load: ClusterStore['load'] = (some) =>
       this.#loop.retry('Watching actors', () => store.load(some));
-    for await (const { paths, rows } of pagesOf(known, load))
+    for await (const { paths, rows } of pagesOf(revisions, load))
       for (const path of paths) {
         const row = rows.get(path);
         const seen = informed.get(path) ?? [];

@@ -92,6 +92,7 @@ export class Outcomes {
     const isAsk = suffix === REPLY_SUFFIX;
     const { outdated } = this.#scope.store;
     if (outdated) throw outdated(isAsk ? 'An `ask` with an id' : 'A receipt');
+
     let waiting: PendingCall | undefined;
     const send = (asked: Asked<EventObject>): boolean => {
       const address = asked.replyTo as string;
@@ -113,6 +114,7 @@ export class Outcomes {
       });
       return true;
     };
+
     try {
       // The event of `sendDurably` may have a `replyTo` of its own.
       const request = isAsk ? event : { type: event.type };
@@ -127,9 +129,9 @@ export class Outcomes {
   committed({ actors, dead, deleted }: Changes): void {
     if (this.#waiting.size === 0) return;
     const gone = new Set([...deleted, ...dead.map(({ path }) => path)]);
-    for (const one of this.#waiting)
-      if (gone.has(one.path) || (one.isDuplicate && actors.has(one.path))) {
-        one.pollAtMs = -Infinity;
+    for (const call of this.#waiting)
+      if (gone.has(call.path) || (call.isDuplicate && actors.has(call.path))) {
+        call.pollAtMs = -Infinity;
         this.#loop.wake();
       }
   }
@@ -145,15 +147,16 @@ export class Outcomes {
     const nowMs = clock.monotonicNow();
     const isDue = ({ pollAtMs }: PendingCall): boolean => pollAtMs <= nowMs;
     const due = this.#waiting.values().filter(isDue).take(BATCH_MAX).toArray();
-    for (const one of due) {
-      one.pollAtMs = after(nowMs, nowMs - one.sinceMs < SLOW_MS ? POLL_MS : SLOW_MS);
+    for (const call of due) {
+      call.pollAtMs = after(nowMs, nowMs - call.sinceMs < SLOW_MS ? POLL_MS : SLOW_MS);
       // Move it to the end, so that all calls get their turn.
-      this.#waiting.delete(one);
-      this.#waiting.add(one);
+      this.#waiting.delete(call);
+      this.#waiting.add(call);
     }
+
     if (due.length > 0)
-      for (const found of await this.#loop.retry('Reading outcomes', () => store.outcomes(due)))
-        this.#settle((due[found.index] as PendingCall).address, found);
+      for (const outcome of await this.#loop.retry('Reading outcomes', () => store.outcomes(due)))
+        this.#settle((due[outcome.index] as PendingCall).address, outcome);
     return this.#waiting.size === 0 ? Infinity : POLL_MS;
   }
 

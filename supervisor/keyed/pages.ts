@@ -1,7 +1,7 @@
 /** Reads any number of rows in pages of bounded size. */
 import { BATCH_MAX, type ActorRow, type LoadedRow } from './store.ts';
 
-type Known = readonly Pick<ActorRow, 'path' | 'rev' | 'split'>[];
+type Revisions = readonly Pick<ActorRow, 'path' | 'rev' | 'split'>[];
 
 export interface Page {
   /** The paths that were looked up, including those without a row. */
@@ -10,12 +10,12 @@ export interface Page {
 }
 
 /** Selects these actors' rows at any revision, even if they have only a suspension. */
-export const anyRevision = (paths: Iterable<string>): Known =>
+export const anyRevision = (paths: Iterable<string>): Revisions =>
   Array.from(paths, (path) => ({ path, rev: -1 }));
 
-/** Describes the result of `ClusterStore.load(known)`. */
-export function pageOf(known: Known, rows: readonly LoadedRow[]): Page {
-  const paths = known.map(({ path }) => path);
+/** Describes the result of `ClusterStore.load(revisions)`. */
+export function pageOf(revisions: Revisions, rows: readonly LoadedRow[]): Page {
+  const paths = revisions.map(({ path }) => path);
   const last = rows.at(-1);
   if (last?.endsPage) paths.length = paths.indexOf(last.path) + 1;
   return { paths, rows: new Map(rows.map((row) => [row.path, row])) };
@@ -23,10 +23,10 @@ export function pageOf(known: Known, rows: readonly LoadedRow[]): Page {
 
 /** Calls `load` until all paths are looked up. They must be distinct. */
 export async function* pagesOf(
-  known: Known,
-  load: (some: Known) => Promise<readonly LoadedRow[]>,
+  revisions: Revisions,
+  load: (some: Revisions) => Promise<readonly LoadedRow[]>,
 ): AsyncGenerator<Page> {
-  for (let rest = known; rest.length > 0;) {
+  for (let rest = revisions; rest.length > 0;) {
     const page = pageOf(rest, await load(rest));
     rest = rest.slice(page.paths.length);
     yield page;

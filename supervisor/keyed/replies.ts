@@ -104,6 +104,7 @@ export class Replies {
     for (const path of deliveredReplies)
       if (this.#deletedMeanwhile) this.#deletedMeanwhile.push(path);
       else this.#delivered.delete(path);
+
     const paths: string[] = [];
     for (const message of messages) {
       if (!message.path.includes(this.#inboxMark)) continue;
@@ -136,6 +137,7 @@ export class Replies {
     const fresh = messages.filter(({ path }) => !this.#delivered.delete(path));
     this.#deletedMeanwhile = undefined;
     for (const path of deleted) this.#delivered.delete(path);
+
     for (const message of fresh) this.deliver(message);
     const seqs = messages.map(({ seq }) => seq);
     if (seqs.length > 0) await this.#loop.retry('Deleting messages', () => store.remove(seqs));

@@ -7,9 +7,10 @@ const DEADLINES = '"deadlines":[';
 /** Whether two records differ only in when they were serialized: in `savedAtMs` and `leftMs`. */
 export function isSameState(old: string, next: string, mayHaveTimers = true): boolean {
   const at = next.indexOf(SAVED);
-  const [a, b] = [old.slice(old.indexOf(',', at)), next.slice(next.indexOf(',', at))];
+  const oldRest = old.slice(old.indexOf(',', at));
+  const nextRest = next.slice(next.indexOf(',', at));
   return (
-    (a === b || (mayHaveTimers && hasSameDeadlines(a, b))) &&
+    (oldRest === nextRest || (mayHaveTimers && hasSameDeadlines(oldRest, nextRest))) &&
     old.startsWith(next.slice(0, at + SAVED.length))
   );
 }
@@ -27,5 +28,5 @@ function hasSameDeadlines(a: string, b: string): boolean {
 
 function withoutLeftMs(rest: string): string {
   const { deadlines, ...later } = JSON.parse(`{${rest}`) as DurableRecord;
-  return JSON.stringify([deadlines?.map((one) => ({ ...one, leftMs: 0 })), later]);
+  return JSON.stringify([deadlines?.map((deadline) => ({ ...deadline, leftMs: 0 })), later]);
 }

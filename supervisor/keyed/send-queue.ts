@@ -66,8 +66,8 @@ export class SendQueue {
   /** Returns false if the message was rejected immediately. */
   add(message: OutgoingMessage): boolean {
     if (this.#messages.length >= QUEUED_MAX || this.#chars >= QUEUED_CHARS_MAX) {
-      const found = `${this.#messages.length} events are waiting to be stored`;
-      message.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', message.path, found));
+      const reason = `${this.#messages.length} events are waiting to be stored`;
+      message.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', message.path, reason));
       return false;
     }
     this.#messages.push(message);
@@ -134,16 +134,18 @@ export class SendQueue {
       return CATCH_UP_MS;
     }
     if (batch.length === 1 && (await this.#applyDirectly(batch[0] as OutgoingMessage))) return 0;
+
     const admitted = await this.#admit(batch);
     const [unique, repeated] = splitRepeated(admitted);
     const number = ++this.#batch;
-    const known = new Set(
+    const duplicates = new Set(
       await this.#loop.retry('Storing messages', () => store.post(inbox, number, unique)),
     );
-    if (known.size + repeated.length > 0)
-      await this.#checkReuse([...unique.filter((_, at) => known.has(at)), ...repeated]);
+    if (duplicates.size + repeated.length > 0)
+      await this.#checkReuse([...unique.filter((_, at) => duplicates.has(at)), ...repeated]);
+
     for (const { event } of this.#messages.splice(0, batch.length)) this.#chars -= event.length;
-    unique.forEach((message, at) => message.resolve({ isDuplicate: known.has(at) }));
+    unique.forEach((message, at) => message.resolve({ isDuplicate: duplicates.has(at) }));
     for (const message of repeated) message.resolve({ isDuplicate: true });
     posted(unique);
     return 0;
@@ -175,8 +177,8 @@ export class SendQueue {
   async #admit(batch: readonly OutgoingMessage[]): Promise<readonly OutgoingMessage[]> {
     const overflow = new Set(await this.#backlog.overflowOf(batch));
     for (const message of overflow) {
-      const found = `${message.capacity} events are already waiting for it`;
-      message.reject(refused('MESH_ERR_CLUSTER_MAILBOX_FULL', message.path, found));
+      const reason = `${message.capacity} events are already waiting for it`;
+      message.reject(refused('MESH_ERR_CLUSTER_MAILBOX_FULL', message.path, reason));
     }
     return overflow.size === 0 ? batch : batch.filter((message) => !overflow.has(message));
   }
@@ -242,8 +244,8 @@ export function serializeEvent(
 export function serializeId(path: string, id: unknown): string | undefined {
   if (id === undefined) return undefined;
   if (typeof id === 'string' && id.length <= ID_CHARS_MAX) return JSON.stringify(id);
-  const found = `its id is not a string of at most ${ID_CHARS_MAX} characters`;
-  throw refused('MESH_ERR_CLUSTER_LETTER_INVALID', path, found);
+  const reason = `its id is not a string of at most ${ID_CHARS_MAX} characters`;
+  throw refused('MESH_ERR_CLUSTER_LETTER_INVALID', path, reason);
 }
 
 export const messageTooLarge = (path: string, { length }: string): CodedError =>
@@ -253,5 +255,5 @@ export const messageTooLarge = (path: string, { length }: string): CodedError =>
     `it is ${length} characters long, and the limit is ${MESSAGE_CHARS_MAX}`,
   );
 
-export const refused = (code: Parameters<typeof clusterError>[0], path: string, found: string) =>
-  clusterError(code, `An event for ${path} was refused: ${found}.`, { details: { path } });
+export const refused = (code: Parameters<typeof clusterError>[0], path: string, reason: string) =>
+  clusterError(code, `An event for ${path} was refused: ${reason}.`, { details: { path } });

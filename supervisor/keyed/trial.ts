@@ -103,6 +103,7 @@ export class TrialGate {
   ): boolean | undefined {
     const { path, outcomeAt } = message;
     if (this.#closed.size + this.#running.size + this.#count === 0 && !outcomeAt) return undefined;
+
     const isQueued = this.#queued.has(path) || this.#mustWait({ kind, type, message, send });
     const isAwaited = message.replyTo ?? outcomeAt ?? (isQueued && message.deadlineMs < Infinity);
     if (isAwaited && this.#closed.has(kind) && !this.#wanted.has(kind)) {
@@ -110,11 +111,13 @@ export class TrialGate {
       this.#loop.wake();
     }
     if (!isQueued) return undefined;
+
     if (this.#count >= QUEUED_MAX || this.#chars >= QUEUED_CHARS_MAX) {
-      const found = `${this.#count} events are waiting for this release to take over the actors`;
-      message.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', path, found));
+      const reason = `${this.#count} events are waiting for this release to take over the actors`;
+      message.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', path, reason));
       return false;
     }
+
     if (!this.#queued.has(path)) this.#queued.set(path, []);
     this.#queued.get(path)?.push({ kind, type, message, send });
     this.#chars += message.event.length;
@@ -141,13 +144,14 @@ export class TrialGate {
     const isNew = running && isNewEvent(kind.events, running.events, type);
     if (isNew && this.#closed.has(kind)) return true;
     if (!isNew && (!message.outcomeAt || this.#scope.pollMs === Infinity)) return false;
+
     const older = this.#hostsOf(kind)?.filter(({ versions }) => {
       const id = versions[releaseKey(kind.path)];
       return id === undefined || (isNew && id === running.id);
     });
     if (older?.length === 0) return false;
     const inbox = this.#member.owner?.slots.inboxes[slotOf(kind, message.path)];
-    return !older || inbox === undefined || older.some((one) => one.inbox === inbox);
+    return !older || inbox === undefined || older.some((host) => host.inbox === inbox);
   }
 
   async #turn(): Promise<number> {
@@ -165,12 +169,14 @@ export class TrialGate {
       if (trial?.isOver() || isUnowned) due.push(kind);
     }
     if (due.length > 0) await this.#open(due);
+
     for (const kind of this.#scope.kinds) {
       const id = this.#running.get(kind.path)?.id;
       const hosts = this.#hostsOf(kind);
       const isGone = hosts?.every(({ versions }) => versions[releaseKey(kind.path)] !== id);
       if (this.mayRun(kind) && (isGone || id === kind.release)) this.#running.delete(kind.path);
     }
+
     this.#releaseAll();
     return this.#closed.size + this.#running.size + this.#count === 0 ? Infinity : POLL_MS;
   }
@@ -178,7 +184,7 @@ export class TrialGate {
   #releaseAll(): void {
     for (const [path, all] of this.#queued) {
       const left: QueuedMessage[] = [];
-      for (const one of all) if (!this.#release(one, left.length > 0)) left.push(one);
+      for (const queued of all) if (!this.#release(queued, left.length > 0)) left.push(queued);
       if (left.length > 0) this.#queued.set(path, left);
       else this.#queued.delete(path);
     }
@@ -186,8 +192,8 @@ export class TrialGate {
 
   async #open(due: readonly Kind[]): Promise<void> {
     const { store, kinds } = this.#scope;
-    const releases = this.#admission.releases?.filter((one) =>
-      due.some(({ path }) => path === one.path),
+    const releases = this.#admission.releases?.filter((release) =>
+      due.some(({ path }) => path === release.path),
     );
     const slots = await this.#loop.retry('Taking over the actors', async () => {
       for (const release of releases ?? []) await store.saveRelease(release);
@@ -211,12 +217,14 @@ export class TrialGate {
       ? !this.#asks.isPending(address)
       : message.deadlineMs <= clock.monotonicNow();
     if (!isLate && (followsQueued || this.#mustWait(queued))) return false;
+
     this.#count--;
     this.#chars -= message.event.length;
     if (!isLate) {
       send({ ...message, slot: slotOf(kind, message.path) });
       return true;
     }
+
     if (!address) message.reject(timedOut(message.path));
     if (!this.#warned.has(kind) && this.#warned.add(kind)) {
       const warning = `An event ${type} for ${message.path} timed out and was not stored, because it had to wait until this release runs the actor. The release that runs it lacks an event type, or uses an earlier version of the library.`;
@@ -237,6 +245,6 @@ function isNewEvent(events: Kind['events'], running: Kind['events'], type: strin
 
 /** Whether a machine with these event descriptors can take the event. Other logic takes any event. */
 const acceptsEvent = (descriptors: readonly string[] | undefined, type: string): boolean =>
-  descriptors?.some((one) =>
-    one.endsWith('*') ? `${type}.`.startsWith(one.slice(0, -1)) : one === type,
+  descriptors?.some((descriptor) =>
+    descriptor.endsWith('*') ? `${type}.`.startsWith(descriptor.slice(0, -1)) : descriptor === type,
   ) ?? true;

@@ -50,8 +50,8 @@ export function decide(
       return { result: APPLIED, record: repaired(kind, subject, command, nowMs) };
     } catch (error) {
       const { path } = subject;
-      const found = error instanceof CodedError ? error.details?.['found'] : undefined;
-      const reason = (typeof found === 'string' ? found : errorMessage(error)).replace(/\.$/, '');
+      const detail = error instanceof CodedError ? error.details?.['found'] : undefined;
+      const reason = (typeof detail === 'string' ? detail : errorMessage(error)).replace(/\.$/, '');
       const code =
         subject.rev === command.rev
           ? 'MESH_ERR_CLUSTER_REPAIR_MISFIT'
@@ -61,6 +61,7 @@ export function decide(
       });
       return { result: JSON.stringify(refusal) };
     }
+
   const { type, state, isHeld: isSuspended } = command;
   const { record, suspensionCode } = subject;
   const applies = {
@@ -96,10 +97,12 @@ function repaired(
   if (rev !== expected) throw new Error(`its current revision is ${rev}, not ${expected}`);
   const gaps = describeGaps(snapshot);
   if (gaps) throw new Error(`the marker of a lost part must be replaced or removed at ${gaps}`);
+
   const text = isDamaged ? salvaged(kind, saved ?? null, snapshot) : saved;
   if (!text) throw new Error('it has no saved snapshot');
   const stored = readRecord(path, text, kind.tag);
   if (stored instanceof CodedError) throw new Error(stored.message);
+
   const { logic, resume } = kind.template;
   const input = (): unknown => inputOf(kind, path);
   const { record, addresses } = fitRepair(path, stored, snapshot, { logic, resume, input });
@@ -109,6 +112,7 @@ function repaired(
   const next = toPlainJson(path, { ...rest, ...fields }, children);
   if (next.length > RECORD_CHARS_MAX)
     throw new Error(`the snapshot is longer than ${RECORD_CHARS_MAX} characters`);
+
   snapshotFrom(kind, path, next);
   return next;
 }

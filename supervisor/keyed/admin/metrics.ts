@@ -57,8 +57,9 @@ export class ClusterMetrics {
       (states) => states.reduce((sum, { actors }) => sum + actors, 0) > UNCACHED_MAX,
     );
     const byState = (field: 'actors' | 'held'): Sample[] =>
-      counts.map((one) => [one[field], { supervisor: one.supervisor, state: one.state }]);
+      counts.map((count) => [count[field], { supervisor: count.supervisor, state: count.state }]);
     const oldestMs = Math.max(0, parkedMs, unparkedMs);
+
     return [
       gauge('actors', 'Stored keyed actors by state.', byState('actors')),
       gauge('actors_suspended', 'Suspended or paused keyed actors by state.', byState('held')),

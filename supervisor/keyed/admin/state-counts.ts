@@ -19,8 +19,9 @@ export async function stateCounts(
   supervisors: readonly KeyedSupervisorView[],
   nowMs: number,
 ): Promise<SupervisorCount[]> {
-  const known = cache.get(cluster);
-  if (known && nowMs < known.untilMs) return known.counts;
+  const cached = cache.get(cluster);
+  if (cached && nowMs < cached.untilMs) return cached.counts;
+
   const counts = countAll(cluster, supervisors);
   const total = supervisors.reduce((sum, { actors }) => sum + actors, 0);
   const untilMs = nowMs + Math.min(total * CACHED_MS_PER_ACTOR, CACHED_MS_MAX);
@@ -41,6 +42,6 @@ export async function countAll(
 ) {
   const counts: SupervisorCount[] = [];
   for (const { path: supervisor } of supervisors)
-    for (const one of await cluster.count(supervisor)) counts.push({ supervisor, ...one });
+    for (const count of await cluster.count(supervisor)) counts.push({ supervisor, ...count });
   return counts;
 }
