@@ -33,13 +33,14 @@ export function failureOf(visit: Visit, cause: unknown): Error {
   const lines = pathTo(visit).map(({ before, stimulus, event, state, depth }) => {
     const { type: _, actorId: __, ...fields } = event;
     const field = ['input', 'output', 'error'].find(
-      (one) => event.type.startsWith('xstate.') && one in event,
+      (name) => event.type.startsWith('xstate.') && name in event,
     );
     const data: unknown = field
       ? event[field]
       : Object.keys(fields).length > 0
         ? fields
         : undefined;
+
     const isGuessed = stimulus.guess !== undefined && data !== undefined;
     if (isGuessed) {
       const option = !before?.state
@@ -52,6 +53,7 @@ export function failureOf(visit: Visit, cause: unknown): Error {
         (guessed.get(option) ?? new Set<string>()).add(shown(field ? data : event)),
       );
     }
+
     return [
       `  ${depth}.`,
       before?.state ? eventName(before.state, event) : 'start',
@@ -62,12 +64,14 @@ export function failureOf(visit: Visit, cause: unknown): Error {
       depth === visit.depth && '✗',
     ];
   });
+
   const options = [...guessed].map(([option, values]) => {
     const [, kind, name] = /^(\w+) ?(.*)$/s.exec(option) ?? [];
     const list = [...values].join(', ');
     const key = /^\w+$/.test(name ?? '') ? name : inspect(name);
     return `\n  ${kind}: ${kind === 'input' ? list : name ? `{ ${key}: [${list}] }` : `[${list}]`}`;
   });
+
   const last = visit.state ?? visit.before?.state;
   const context = last && shown(last.context);
   const parts = [

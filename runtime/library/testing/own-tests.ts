@@ -19,7 +19,7 @@ import { deadTransitions, transitionsOf } from './uncovered.ts';
 
 /** One case for the start, and one for each transition that is taken, fails or can never be taken. */
 export function ownTests(
-  given: AnyStateMachine,
+  original: AnyStateMachine,
   model: AnyModel,
   {
     durable,
@@ -35,17 +35,21 @@ export function ownTests(
 ): ModelTests {
   if (durable) assertCanSupervise('`durable`');
 
-  const machine = withOpenGuards(given);
-  const [found, written] = [new ModelCoverage(machine), new ModelCoverage(machine)];
-  const findings = searchMachine(machine, model, found);
+  const machine = withOpenGuards(original);
+  const searchCoverage = new ModelCoverage(machine);
+  const runCoverage = new ModelCoverage(machine);
+
+  const findings = searchMachine(machine, model, searchCoverage);
   const { passed, isComplete } = findings;
   // Forced steps check neither invariants nor restores, so they cannot make up for a search that got nowhere.
   const needsRealSteps = !snapshot || durable || model.always !== undefined;
   // With a behaviour file, a failure that a guess may have caused is a step in the file instead.
   const failures =
     snapshot && (passed.length > 0 || !needsRealSteps) ? findings.certain : findings.failures;
-  const [all, dead] = [transitionsOf(machine), deadTransitions(machine)];
-  const whyUncovered = found.whyUncovered();
+  const transitions = transitionsOf(machine);
+  const dead = deadTransitions(machine);
+  const whyUncovered = searchCoverage.whyUncovered();
+
   const cases: ModelTest[] = [];
   const skipped: string[] = [];
   const add = (name: string, visits: readonly Visit[], failure?: Error): void => {
@@ -55,8 +59,8 @@ export function ownTests(
       if (failure) throw failure;
       for (const path of restored) await restoreAfterEachStep(machine, path, errors, model.id);
       if (file === undefined) return;
-      for (const { taken } of visits) written.record(taken);
-      await written.write(file);
+      for (const { taken } of visits) runCoverage.record(taken);
+      await runCoverage.write(file);
     };
     cases.push({ name, run });
   };
@@ -67,7 +71,7 @@ export function ownTests(
 
   const isIdle =
     needsRealSteps &&
-    all.length > 0 &&
+    transitions.length > 0 &&
     failures.length === 0 &&
     passed.every(({ taken }) => taken.length === 0);
   const reasons = Object.entries(whyUncovered).map(([name, why]) => `\n  ${name}: ${why}`);
@@ -78,11 +82,14 @@ export function ownTests(
       ? new Error(`${machine.id} took no transition, so nothing was tested.\n${reasons.join('')}`)
       : failureIn(({ before, taken }) => !before || taken.length === 0),
   );
+
   const counts = new Map<string, number>();
-  for (const transition of all) {
+  for (const transition of transitions) {
     const { id } = transition;
     const title = titleOf(transition, machine.id);
-    const count = counts.set(title, (counts.get(title) ?? 0) + 1).get(title);
+    const count = (counts.get(title) ?? 0) + 1;
+    counts.set(title, count);
+
     const visits = passed.filter(({ taken }) => taken.includes(id));
     const failure = dead.has(id)
       ? new Error(dead.get(id))
@@ -90,6 +97,7 @@ export function ownTests(
     if (failure || visits.length > 0)
       add(count === 1 ? title : `${title} (${count})`, visits, failure);
   }
+
   if (snapshot) {
     cases.push(behaviourTest(machine, model, findings, snapshot));
     for (const [name, why] of Object.entries(whyUncovered))
@@ -100,7 +108,7 @@ export function ownTests(
 
   return {
     cases,
-    uncovered: found.uncovered(),
+    uncovered: searchCoverage.uncovered(),
     whyUncovered,
     unhandledRejections: unhandledRejections(machine, findings.visits),
     skipped,

@@ -25,7 +25,8 @@ export function guardTextOf(machine: AnyStateMachine, transition: ChartTransitio
 
 /** The reasons by transition id. It assumes that every guard can be true or false. */
 export function deadTransitions(machine: AnyStateMachine): Map<string, string> {
-  const [reached, live] = [new Set<AnyStateNode>(), new Set<string>()];
+  const reached = new Set<AnyStateNode>();
+  const live = new Set<string>();
   const enter = (node: AnyStateNode | undefined): void => {
     if (!node || reached.has(node)) return;
     reached.add(node);
@@ -35,26 +36,30 @@ export function deadTransitions(machine: AnyStateMachine): Map<string, string> {
     // XState resolves the default target of a history state only when it is entered.
     if (node.type === 'history' && node.config.target) nodesOf(machine).forEach(enter);
     for (const competitors of [node.always ?? [], ...node.transitions.values()])
-      for (const one of competitors.slice(
+      for (const transition of competitors.slice(
         0,
         competitors.findIndex(({ guard }) => !guard) + 1 || undefined,
       )) {
-        live.add(transitionIdOf(one));
-        one.target?.forEach(enter);
+        live.add(transitionIdOf(transition));
+        transition.target?.forEach(enter);
       }
   };
   enter(machine.root);
+
   const whyDead = ({ source }: ChartTransition): string =>
     reached.has(nodeAt(machine, source) as AnyStateNode)
       ? 'an earlier transition for the same event has no guard, so it always wins'
       : `no path leads from the initial state to ${source}`;
   const dead = transitionsOf(machine).filter(({ id }) => !live.has(id));
   return new Map(
-    dead.map((one) => [one.id, `The transition can never be taken: ${whyDead(one)}.`]),
+    dead.map((transition) => [
+      transition.id,
+      `The transition can never be taken: ${whyDead(transition)}.`,
+    ]),
   );
 }
 
-const OPTIONS: Readonly<Record<string, string>> = {
+const OPTIONS: Partial<Record<ChartTransition['kind'], string>> = {
   event: '`events`',
   done: '`outputs`',
   error: '`errors`',
@@ -69,7 +74,7 @@ export function whyMissed(
   const { id, source, event, kind, guard } = transition;
   const option = OPTIONS[kind] ?? '`input`, `events` or `outputs`';
   const competitors = competitorsOf(machine, transition);
-  const at = competitors.findIndex((one) => transitionIdOf(one) === id);
+  const at = competitors.findIndex((competitor) => transitionIdOf(competitor) === id);
   const code = competitors[at]?.guard;
   const oneLine = (text: string): string => text.replace(/\s+/g, ' ');
   if (failure !== undefined)

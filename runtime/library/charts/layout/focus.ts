@@ -58,8 +58,8 @@ export function focusOf(chart: Chart, ids: readonly string[], room: Size): Layou
     Math.max(0, ...rows.map((row) => row[part].width + LEAD));
 
   const draw = (blocks: Block[], count: number): Layout => {
-    const [states, edges]: [PlacedState[], PlacedEdge[]] = [[], []];
-    const [above, leaves] = [blocks.filter((b) => !b.isLeaf), blocks.filter((b) => b.isLeaf)];
+    const states: PlacedState[] = [];
+    const edges: PlacedEdge[] = [];
     const place = (
       { state, title, notes }: Block,
       x: number,
@@ -70,23 +70,37 @@ export function focusOf(chart: Chart, ids: readonly string[], room: Size): Layou
       const { lines, height } = headOf(title, notes, width);
       states.push({ state, title, lines, x, y, width, height: Math.max(height, least) });
     };
-    const total = leaves.reduce((sum, one) => sum + heightOf(one), 0);
-    let [passed, left, top, bottom] = [0, 0, 0, 0];
+
+    const ancestors = blocks.filter(({ isLeaf }) => !isLeaf);
+    let left = 0;
+    let top = 0;
+    let bottom = 0;
     // Ancestors share the top rows. One with many notes gets a whole row, and puts them in columns.
-    for (const block of above.filter(({ notes }) => notes.length > 0)) {
+    for (const block of ancestors.filter(({ notes }) => notes.length > 0)) {
       const { width, height } = headOf(
         block.title,
         block.notes,
         block.notes.length > 4 ? room.width : 0,
       );
-      if (left > 0 && left + width > room.width / READABLE) [left, top] = [0, bottom];
+      if (left > 0 && left + width > room.width / READABLE) {
+        left = 0;
+        top = bottom;
+      }
       place(block, left, top, width);
-      [left, bottom] = [left + width + GAP, Math.max(bottom, top + height + GAP)];
+      left = left + width + GAP;
+      bottom = Math.max(bottom, top + height + GAP);
     }
-    [left, top] = [0, bottom + (bottom > 0 ? GAP : 0)];
-    const columns = Map.groupBy(leaves, (one) =>
-      Math.floor((((passed += heightOf(one)) - heightOf(one) / 2) / total) * count),
-    );
+
+    const leaves = blocks.filter(({ isLeaf }) => isLeaf);
+    const total = leaves.reduce((sum, block) => sum + heightOf(block), 0);
+    let passed = 0;
+    const columns = Map.groupBy(leaves, (block) => {
+      passed += heightOf(block);
+      return Math.floor(((passed - heightOf(block) / 2) / total) * count);
+    });
+
+    left = 0;
+    top = bottom + (bottom > 0 ? GAP : 0);
     for (const column of columns.values()) {
       const [ins = [], outs = []] = [0, 1].map((side) => column.flatMap((b) => b.rows[side] ?? []));
       // Without arrows, a long list has room for several columns of its own.
@@ -98,6 +112,7 @@ export function focusOf(chart: Chart, ids: readonly string[], room: Size): Layou
       );
       const x = left + widest(ins, 'box') + widest(ins, 'label');
       const end = x + width + widest(outs, 'label') + LEAD;
+
       let y = top;
       for (const block of column) {
         const height = heightOf(block, width);
@@ -105,7 +120,8 @@ export function focusOf(chart: Chart, ids: readonly string[], room: Size): Layou
         for (const [side, rows] of block.rows.entries()) {
           let rowTop = y + (height - (block.heights[side] ?? 0)) / 2;
           for (const { transitions, box, label, height: own } of rows) {
-            const middle = (rowTop += own) - own / 2;
+            rowTop += own;
+            const middle = rowTop - own / 2;
             const [from, to] =
               side === 0 ? [left + widest(ins, 'box') - LEAD, x] : [x + width, end];
             states.push({
@@ -124,6 +140,7 @@ export function focusOf(chart: Chart, ids: readonly string[], room: Size): Layou
       }
       left = Math.max(x + width, outs.length > 0 ? end + widest(outs, 'box') : 0) + GAP;
     }
+
     const width = Math.max(...states.map((box) => box.x + box.width));
     const height = Math.max(...states.map((box) => box.y + box.height));
     return { width, height, states, edges, isFocus: true };
@@ -134,6 +151,6 @@ export function focusOf(chart: Chart, ids: readonly string[], room: Size): Layou
     const blocks = [...new Set(shown)].map((state) => blockOf(state, sides));
     return COLUMNS.map((count) => draw(blocks, count));
   });
-  const focus = all.find((one) => scaleIn(room, one) >= READABLE);
-  return focus ?? bestOf(all, (one) => scaleIn(room, one));
+  const focus = all.find((layout) => scaleIn(room, layout) >= READABLE);
+  return focus ?? bestOf(all, (layout) => scaleIn(room, layout));
 }

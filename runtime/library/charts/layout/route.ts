@@ -160,16 +160,22 @@ class Grid {
   #search(start: Box, id: string, anchor?: Point, isFromInside = false): Route {
     const goal = this.stateOf(id);
     const ids = this.#states.map(({ state }) => state.id);
-    const inGoal = [false, ...ids.map((one) => isWithin(this.#lineages, one, id))];
+    const inGoal = [false, ...ids.map((stateId) => isWithin(this.#lineages, stateId, id))];
     const home = anchor
       ? this.#owners[this.#cellAt(anchor)]
-      : this.#states.findIndex((one) => one === start);
+      : this.#states.findIndex((placed) => placed === start);
     const ends = [id, ids[home ?? 0] ?? ''];
     const isOpen = this.#states.map(
-      (one) => one !== start && ends.some((end) => isWithin(this.#lineages, end, one.state.id)),
+      (placed) =>
+        placed !== start && ends.some((end) => isWithin(this.#lineages, end, placed.state.id)),
     );
     const hasArrived = (cell: number) => inGoal[(this.#owners[cell] ?? -1) + 1] !== isFromInside;
-    const [best, before, buckets] = [this.#best.fill(2 ** 30), this.#before, [] as number[][]];
+
+    const best = this.#best.fill(2 ** 30);
+    const before = this.#before;
+    /** The nodes to visit, by their estimated total cost. */
+    const buckets: number[][] = [];
+    let cheapest = 0;
     const [left, top] = [goal.x / this.#track + 2, goal.y / this.#track + 2];
     const [width, height] = [goal.width / this.#track, goal.height / this.#track];
     const relax = (node: number, cost: number, previous: number): void => {
@@ -179,18 +185,20 @@ class Grid {
       const column = (node >> 2) % this.#columns;
       const row = ((node >> 2) - column) / this.#columns;
       const rest = Math.floor(gapTo(left, width, column) + gapTo(top, height, row)) * COST.step;
-      (buckets[Math.max(at, cost + rest)] ??= []).push(node);
+      (buckets[Math.max(cheapest, cost + rest)] ??= []).push(node);
     };
-    let at = 0;
+
     const steps = [1, this.#columns, -1, -this.#columns];
-    for (const cell of anchor
+    const startCells = anchor
       ? [
           this.#cellAt(anchor),
           ...this.#cellsIn({ ...start, x: start.x + 8, width: start.width - 16 }, -6),
         ]
-      : this.#cellsIn(start))
+      : this.#cellsIn(start);
+    for (const cell of startCells)
       for (const direction of DIRECTIONS) {
-        const [point, next] = [this.#pointOf(cell), cell + (steps[direction] ?? 0)];
+        const point = this.#pointOf(cell);
+        const next = cell + (steps[direction] ?? 0);
         // Moving along a label's text is cheap, so that arrows meet it at its ends.
         if (anchor)
           relax(
@@ -201,8 +209,9 @@ class Grid {
         else if (this.#owners[cell] === home && distance(start, this.#pointOf(next)) > 0)
           relax(4 * cell + direction, offCentre(start, point, direction), -1);
       }
-    for (; ; at++)
-      for (let node; (node = buckets[at]?.pop()) !== undefined;) {
+
+    for (; ; cheapest++)
+      for (let node; (node = buckets[cheapest]?.pop()) !== undefined;) {
         if (hasArrived(node >> 2)) return this.#routeTo(node, goal, anchor ? undefined : start);
         for (const direction of DIRECTIONS) {
           const cell = (node >> 2) + (steps[direction] ?? 0);

@@ -135,7 +135,14 @@ export async function checkRelease(
 
 type Problem = Pick<Finding, 'type' | 'what'>;
 
-const SEVERITY = ['held', 'stranded', 'ends', 'begins', 'shifts'];
+/** Findings are listed in this order. */
+const RANK: Record<Finding['type'], number> = {
+  held: 0,
+  stranded: 1,
+  ends: 2,
+  begins: 3,
+  shifts: 4,
+};
 /** A placeholder for an unknown version. It is higher than any other, so that `migrate` runs. */
 const NEWEST = String(Number.MAX_SAFE_INTEGER);
 /**
@@ -167,9 +174,7 @@ export class Check {
   }
 
   result(): ReleaseCheck {
-    const findings = [...this.#findings.values()].sort(
-      (a, b) => SEVERITY.indexOf(a.type) - SEVERITY.indexOf(b.type),
-    );
+    const findings = [...this.#findings.values()].sort((a, b) => RANK[a.type] - RANK[b.type]);
     const isOk = findings.every(({ isAccepted }) => isAccepted);
     return {
       isOk,

@@ -246,7 +246,9 @@ class Search {
    * in a field that a guard reads, and then only those that a new transition leads to.
    */
   #search(work: number, statesMax?: number): Round {
-    const [machine, model, steps] = [this.#machine, this.#model, this.#steps];
+    const machine = this.#machine;
+    const model = this.#model;
+    const steps = this.#steps;
     this.#guesser.refresh();
     const stimuli = new Stimuli(
       machine,
@@ -254,8 +256,10 @@ class Search {
       this.#source,
       model.guess === false ? undefined : this.#guesser,
     );
+
     const round: Round = { visits: [], covered: new Set(), states: 0, isComplete: true };
-    const [keys, nodes] = [new Set<string>(), new Set<unknown>()];
+    const keys = new Set<string>();
+    const nodes = new Set<unknown>();
     const hasNewValue = createNovelty(work === WORK.short ? 3 : undefined);
     const hasNewGuardedValue = createNovelty(work === WORK.short ? 3 : undefined);
     const guardedPart = (state: AnyMachineSnapshot): AnyMachineSnapshot => {
@@ -264,23 +268,29 @@ class Search {
     };
     const queue: { readonly visit: Visit; readonly isNew: boolean }[] = [];
     const start = steps.cost;
+
     const add = (visit: Visit): void => {
       const { state, taken, fault, before } = visit;
       round.visits.push(visit);
       if (!state || fault || isIgnored(visit)) return;
       if (!before) this.#guesser.context ??= state.context;
-      const known = round.covered.size + nodes.size;
+
+      const reachedBefore = round.covered.size + nodes.size;
       for (const id of taken) round.covered.add(id);
       for (const node of state._nodes) nodes.add(node);
+
       const key = stateKey(state, model) + [...visit.ended].sort().join();
       steps.cost += key.length / 2_000;
       if (keys.has(key)) return;
-      if ((round.states = keys.add(key).size) > (statesMax ?? Infinity))
+      keys.add(key);
+      round.states = keys.size;
+      if (round.states > (statesMax ?? Infinity))
         throw new Error(
           `${machine.id} has over ${statesMax} states. Use a coarser serialize function.`,
         );
-      queue.push({ visit, isNew: round.covered.size + nodes.size > known });
+      queue.push({ visit, isNew: round.covered.size + nodes.size > reachedBefore });
     };
+
     const drain = (): void => {
       for (const { visit, isNew } of queue) {
         const state = visit.state as AnyMachineSnapshot;
@@ -292,9 +302,12 @@ class Search {
         ].includes(true);
         if (!isWorthIt) round.isComplete = false;
         if (!isWorthIt && !isNew) continue;
+
         const isOpen = (type: string) =>
           state._nodes.some(({ transitions }) =>
-            transitions.get(type)?.some((one) => !round.covered.has(transitionIdOf(one))),
+            transitions
+              .get(type)
+              ?.some((transition) => !round.covered.has(transitionIdOf(transition))),
           );
         for (const stimulus of stimuli.in(state, visit.ended)) {
           const { type } = stimulus.event;
@@ -303,6 +316,7 @@ class Search {
       }
       queue.length = 0;
     };
+
     for (const stimulus of stimuli.starts) add(steps.take(undefined, stimulus));
     drain();
     for (const path of this.#rare) add(steps.follow(undefined, path));
