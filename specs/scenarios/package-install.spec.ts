@@ -186,26 +186,34 @@ describe('a fresh clone', registry, () => {
   });
 
   it('runs the quick start of the README, and changes no tracked file', async () => {
-    const [first, second] = blocksOf(readFileSync(join(clone, 'README.md'), 'utf8'));
+    const readme = readFileSync(join(clone, 'README.md'), 'utf8');
+    const [first, second] = blocksOf(readme).filter(({ options }) =>
+      options.norun?.includes('package-install'),
+    );
+    // agent-service.spec.ts runs the example application.
     expect(first.text.match(/^npm (run )?\w+/gm)).toEqual([
-      'npm run tour',
+      'npm run example',
       'npm start',
       'npm test',
     ]);
+    const commands = [
+      /`(npx node .+?)`/.exec(readme)[1],
+      ...stepsOf(second).map(({ command }) => command),
+    ];
+
     await using shell = new Shell({ cwd: clone, env });
     // The install takes longer than a spec waits for a program to start.
     await execa('npm', ['run', 'prestart'], { cwd: clone, env, extendEnv: false });
     await shell.start('npm start', /hello 2\.0\.0 serves[^]*Ctrl-C/);
     const outputs = [];
-    for (const { command } of stepsOf(second)) {
+    for (const command of commands) {
       const { exitCode, output } = await shell.run(command.replace('8080', env.MESH_PORT));
       expect(exitCode, `${command}\n${output}`).toBe(0);
       outputs.push(output);
     }
-    const [script, inspector, tests, restart, curl] = outputs;
-    expect(script).toContain('restarts: 1');
+    const [script, inspector, restart, curl] = outputs;
+    expect(script).toMatch(/^2$[^]*^0$[^]*^3$/m);
     expect((await fetch(/http:\S+/.exec(inspector)[0])).status).toBe(200);
-    expect(tests).toContain('ok  locked: coin → open');
     expect(restart).toContain('succeeded');
     expect(curl).toContain('2.0.0');
     expect((await shell.run('git status --porcelain')).output).toBe('');
