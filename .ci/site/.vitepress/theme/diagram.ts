@@ -21,9 +21,11 @@ async function draw(source: string, isDark: boolean): Promise<string> {
   mermaid.initialize({
     startOnLoad: false,
     theme: isDark ? 'dark' : 'neutral',
-    sequence: { wrap: true, mirrorActors: false, actorMargin: 30, diagramMarginX: 10 },
+    sequence: { wrap: true, diagramMarginX: 25 },
   });
-  return (await mermaid.render(`diagram-${drawings++}`, source)).svg;
+  const { svg } = await mermaid.render(`diagram-${drawings++}`, source);
+  // On a phone, a wide diagram scrolls instead of shrinking until it is illegible.
+  return svg.replace(/max-width: ([\d.]+px);/, '$& min-width: calc($1 * 0.53);');
 }
 
 /** Shows the diagram's source until it is drawn. */
