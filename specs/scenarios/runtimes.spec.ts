@@ -1,12 +1,14 @@
 /** Each row of the table in docs/runtimes.md, with the packed `mycelium-actors` in a project outside of the clone. */
 import { once } from 'node:events';
-import { cpSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, globSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { execa } from 'execa';
 import { beforeAll, describe, expect, it } from 'vitest';
 import * as actors from '../../runtime/actors.ts';
+import { COMMANDS } from '../../runtime/cli/command-table.ts';
+import { LIBRARY_COMMANDS } from '../../runtime/library/commands/command-table.ts';
 import { launchBrowser, openPage } from '../support/browser.ts';
 import { ROOT, needsRegistry } from '../support/built-package.ts';
 import { runDocument } from '../support/docs/run-document.ts';
@@ -87,6 +89,24 @@ test('follows fake timers', async () => {
   await tree.stop();
 }, 50_000);`;
 
+/** Node strips the types of the first file. The enum in the second needs the fallback loader. */
+const TYPED_MACHINES = {
+  'door.ts': `
+import { createMachine } from 'xstate';
+const initial: string = 'shut';
+export const door = createMachine({ id: 'door', initial, states: { shut: { on: { push: 'open' } }, open: {} } });`,
+  'enum.ts': "enum Side { Left }\nexport { door } from './door';",
+};
+
+const STORE_COUNTERS = `
+import { startTree } from 'mycelium-actors';
+import { counter } from './counter.mjs';
+const durable = { id: 'durable', logic: counter, resume: 'snapshot' };
+const keyed = { id: 'keyed', type: 'supervisor', strategy: 'simple_one_for_one', keyed: {}, children: [durable] };
+const tree = await startTree({ id: 'top', children: [durable, keyed] }, { journal: 'shop.sqlite' });
+for (const path of ['top/durable', 'top/keyed/a']) await tree.ask(path, { type: 'add' }, { timeoutMs: 50_000 });
+await tree.stop();`;
+
 describe('mycelium-actors', registry, () => {
   beforeAll(install);
 
@@ -141,6 +161,84 @@ describe('mycelium-actors', registry, () => {
     const { stdout } = await run('esbuild', ['size.js', ...flags]);
     const [, kilobytes] = /adds (\d+) KB/.exec(manual);
     expect(gzipSync(stdout).length).toBeLessThanOrEqual(kilobytes * 1024);
+  });
+
+  describe('the command', () => {
+    const withNode = (major) => ({ PATH: `${dirname(nodeOf(major))}:${env.PATH}` });
+    const command = (line, major = 22) => run('mycelium-actors', line.split(' '), withNode(major));
+    const json = async (line) => JSON.parse((await command(`${line} --json`)).stdout);
+    const failure = (line, major) => command(line, major).catch((error) => error);
+
+    beforeAll(() => void put(project.path, { ...TYPED_MACHINES, 'store.js': STORE_COUNTERS }));
+
+    it('runs through npx, and names the required version on Node 20', async () => {
+      const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
+      expect((await run('npx', ['mycelium-actors', '--version'])).stdout).toContain(version);
+      expect(await failure('--version', 20)).toMatchObject({
+        exitCode: 1,
+        stderr: expect.stringMatching(/^error: .* needs Node 22\.20 or newer, and this is 20/),
+      });
+    });
+
+    it('draws, checks and tests a TypeScript machine on Node 22', async () => {
+      expect((await command('machine graph enum.ts --format svg')).stdout).toContain('<svg');
+      await command('machine graph door.ts -o door.json');
+      expect((await command('machine check door.json door.ts')).stdout).toContain('can continue');
+      expect(await json('machine test door.ts')).toMatchObject({ covered: 1, total: 1 });
+    });
+
+    it('serves the inspector until SIGTERM on Node 22', async ({ onTestFinished }) => {
+      const serving = command('inspect open door.ts');
+      onTestFinished(() => void serving.kill());
+      const [url] = await Promise.race([once(serving.stdout, 'data'), serving]);
+      expect((await fetch(String(url))).status).toBe(200);
+
+      serving.kill();
+      expect((await serving).exitCode).toBe(0);
+    });
+
+    it('reads and changes stored actors on Node 22', async () => {
+      await run(nodeOf(22), ['store.js']);
+      const actor = await json('journal show shop.sqlite top/durable');
+      expect(actor.snapshot.context).toEqual({ n: 1 });
+
+      await command('journal discard shop.sqlite top/durable');
+      expect(await json('journal ls shop.sqlite')).toMatchObject([{ path: 'top/durable' }]);
+      expect(await command('cluster ls shop.sqlite --find a')).toMatchObject({
+        stdout: expect.stringContaining('top/keyed/a'),
+        stderr: '',
+      });
+    });
+
+    it.each([
+      ['cluster ls --app shop', 2, "unknown option '--app'"],
+      ['cluster ls', 2, 'Specify the journal, or set DATABASE_URL.'],
+      ['machine graph rollout', 3, 'Give the path of a module'],
+      ['cluster ls postgres://127.0.0.1:9/shop', 1, 'npm install pg'],
+    ])('rejects `%s` with a code that it can explain', async (line, exitCode, text) => {
+      const failed = await failure(line);
+      expect(failed).toMatchObject({ exitCode, stderr: expect.stringContaining(text) });
+
+      const [, explain] = /\(npx mycelium-actors (explain \w+)\)$/.exec(failed.stderr);
+      expect(await json(explain)).toMatchObject({ exitCode });
+    });
+
+    it('is the only command that the package names, and has every subcommand that is named', () => {
+      const code = globSync(project.file('node_modules/mycelium-actors/**/*.{js,d.ts,html}'))
+        .map((path) => readFileSync(path, 'utf8').replaceAll(/\n\s*\* /g, ' '))
+        .join('\n');
+      const words = new Set(COMMANDS.map(({ name }) => name.split(' ')[0]));
+      const meshCommand = new RegExp(
+        `\\bmesh (?:(?:${[...words].join('|')})\\b|--|\\$).{0,40}`,
+        'g',
+      );
+      expect(code.match(meshCommand)).toBeNull();
+
+      const own = ['help', ...LIBRARY_COMMANDS.flatMap(({ name }) => [name, name.split(' ')[0]])];
+      const named = code.match(/(?<=npx mycelium-actors )[a-z]+(?: [a-z][a-z-]+)?/g);
+      expect(named).toContain('cluster resume');
+      expect(named.filter((name) => !own.includes(name))).toEqual([]);
+    });
   });
 
   describe('in a browser', needs('chromium'), () => {
