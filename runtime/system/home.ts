@@ -15,6 +15,7 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
 import { typedPath } from './saved-text.ts';
 import { controlError } from './socket/errors.ts';
+import { coverageDir } from './coverage-dir.ts';
 
 export interface HomePaths {
   /** The absolute path of the state directory. */
@@ -103,7 +104,7 @@ export function homePaths(home: string): HomePaths {
     services: join(root, 'services'),
     secrets: join(root, 'keys', 'secrets'),
     secretFiles: secretFolders(id)[0] ?? join(appsFolder(), id, '@secrets'),
-    coverage: join(root, 'coverage'),
+    coverage: coverageDir(root),
   };
 }
 

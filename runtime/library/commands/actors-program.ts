@@ -1,5 +1,5 @@
 /** The `mycelium-actors` program. */
-import { resolve } from 'node:path';
+import { defaultHome } from '../../system/coverage-dir.ts';
 import { JSON_OPTION, LIBRARY_COMMANDS, LIBRARY_GROUPS } from './command-table.ts';
 import type { CommandSpec, Invocation } from './command.ts';
 import { findExitCode } from './exit-code.ts';
@@ -29,9 +29,8 @@ export const ACTORS_PROGRAM: Program<Invocation> = {
 
   async run(spec, line, usage) {
     const run = await spec.load();
-    const home = resolve(process.env['MESH_HOME'] || '.mesh');
     try {
-      return await run({ ...line, home });
+      return await run({ ...line, home: defaultHome() });
     } catch (error) {
       throw withUsageHint(error, usage);
     }

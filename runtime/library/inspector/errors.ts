@@ -45,7 +45,7 @@ export const INSPECT_ERRORS = {
     explain: 'The body of a request to the inspector is invalid or too large.',
   },
   MESH_ERR_INSPECT_RECORDING: {
-    hint: 'Create one with `mesh inspect record`.',
+    hint: 'Check the path. `mesh inspect open --help` says which files can be opened.',
     explain:
       'The file is not a recording, is too large, or is corrupt. A recording that is only truncated can still be opened.',
   },

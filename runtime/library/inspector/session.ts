@@ -4,7 +4,7 @@ import type { Worker } from 'node:worker_threads';
 import { CodedError, errorMessage, type ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import type { Tree } from '../../../supervisor/index.ts';
 import { chartOf, drawnChart, type Chart } from '../charts/chart.ts';
-import { homePaths } from '../../system/home.ts';
+import { coverageDir } from '../../system/coverage-dir.ts';
 import { inspectError } from './errors.ts';
 import type { InspectorOptions } from './inspector.types.ts';
 import { DELTA_PERIOD_MS } from './recorder/ring.ts';
@@ -329,10 +329,8 @@ export class Session {
   }
 
   #coverageDirs(): string[] {
-    const own = this.#members
-      .values()
-      .flatMap(({ coverageDir }) => (coverageDir ? [coverageDir] : []));
-    return [...new Set([...own, homePaths(process.env['MESH_HOME'] || '.mesh').coverage])];
+    const own = this.#members.values().flatMap((source) => source.coverageDir || []);
+    return [...new Set([...own, coverageDir()])];
   }
 
   async #declaredMachines() {

@@ -10,7 +10,7 @@ import type { AnyModel } from '../../testing/model-paths.ts';
 import type { SnapshotOptions } from '../../testing/model.types.ts';
 import { withOpenGuards, type Findings } from '../../testing/search/search-machine.ts';
 import { testModels, type MachineTest } from '../../testing/test-machine.ts';
-import { homePaths } from '../../../system/home.ts';
+import { coverageDir } from '../../../system/coverage-dir.ts';
 import type { Invocation, Run } from '../command.ts';
 import { commandError } from '../errors.ts';
 import { count, text } from '../option-values.ts';
@@ -158,5 +158,5 @@ function coverageFile({ options, home }: Invocation, machine: string): string | 
   const requested = options['coverage'];
   if (requested === undefined) return undefined;
   const name = `${machine.replace(/[^\w.-]/g, '_')}.json`;
-  return text(requested) ?? join(homePaths(home).coverage, name);
+  return text(requested) ?? join(coverageDir(home), name);
 }

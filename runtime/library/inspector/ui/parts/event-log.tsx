@@ -349,7 +349,7 @@ function OpenRecording() {
       <button
         type="button"
         disabled={isBusy}
-        title="Open a file written by `mesh inspect record`"
+        title="Open a recording (.jsonl)"
         onClick={() => field.current?.click()}
       >
         <Icon name="open" />
