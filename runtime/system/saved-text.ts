@@ -6,7 +6,7 @@ import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { resolve } from 'node:path';
-import { fileError } from './durable.ts';
+import { fileError } from './file-errors.ts';
 
 export interface TextOptions {
   /**

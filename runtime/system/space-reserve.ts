@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, rmSync, statSync, statfsSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { isNoSpace } from './durable.ts';
+import { isNoSpace } from './file-errors.ts';
 
 /**
  * Enough for a mesh's databases and their write-ahead logs, until the logs are reused from the

@@ -4,7 +4,7 @@ import {
   errorMessage,
   errorsOf,
 } from '../../../machines/kernel/coded-error.ts';
-import { fileFailure, isNoSpace } from '../../system/durable.ts';
+import { fileFailure, isNoSpace } from '../../system/file-errors.ts';
 
 /** The errors that any command can report. */
 export const COMMAND_ERRORS = {

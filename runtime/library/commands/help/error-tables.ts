@@ -5,7 +5,7 @@ import { LIVE_ERRORS } from '../../live/errors.ts';
 import { JOURNAL_ERRORS } from '../../../../supervisor/durable/errors.ts';
 import { CHART_ERRORS } from '../../charts/errors.ts';
 import { INSPECT_ERRORS } from '../../inspector/errors.ts';
-import { FILE_ERRORS } from '../../../system/durable.ts';
+import { FILE_ERRORS } from '../../../system/file-errors.ts';
 import { DATABASE_ERRORS } from '../../../system/sqlite/errors.ts';
 import { COMMAND_ERRORS } from '../errors.ts';
 
