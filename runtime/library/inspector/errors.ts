@@ -50,8 +50,8 @@ export const INSPECT_ERRORS = {
       'The file is not a recording, is too large, or is corrupt. A recording that is only truncated can still be opened.',
   },
   MESH_ERR_INSPECT_RECORDING_NEWER: {
-    hint: 'Open the recording with the version of `mesh` that created it, or a newer one.',
-    explain: 'The recording was created by a newer version of `mesh`.',
+    hint: 'Open the recording with the release that created it, or a newer one.',
+    explain: 'The recording was created by a newer release, in a newer format.',
   },
   MESH_ERR_INSPECT_FAILED: {
     hint: 'Check the log of the mesh or script.',
