@@ -64,6 +64,7 @@ export function checkSupervisorSpec(
   if (above.length >= LEVELS_MAX)
     throw invalid(path, 'children', above.length, `at most ${LEVELS_MAX} levels deep`);
   if (spec.type !== 'supervisor') throw invalid(path, 'type', spec.type, "'supervisor'");
+
   oneOf(path, 'strategy', spec.strategy, STRATEGIES);
   oneOf(path, 'autoShutdown', spec.autoShutdown, AUTO_SHUTDOWNS);
   checkCount(path, 'intensity', spec.intensity, 0);
@@ -71,17 +72,21 @@ export function checkSupervisorSpec(
   if (spec.periodMs !== undefined && !(spec.periodMs > 0))
     throw invalid(path, 'periodMs', spec.periodMs, 'a number > 0');
   checkLifecycle(path, spec);
+
   const isSimple = spec.strategy === 'simple_one_for_one';
   if (isSimple && (spec.autoShutdown ?? 'never') !== 'never')
     throw invalid(path, 'autoShutdown', spec.autoShutdown, "'never' with simple_one_for_one");
+
   const children: unknown = spec.children ?? [];
   if (!Array.isArray(children)) throw invalid(path, 'children', children, 'an array');
   if (isSimple && children.length !== 1)
     throw invalid(path, 'children', children.length, 'exactly one template');
+
   const templates: unknown = spec.templates ?? [];
   if (!Array.isArray(templates)) throw invalid(path, 'templates', templates, 'an array');
   if (isSimple && templates.length > 0)
     throw invalid(path, 'templates', templates.length, 'empty with simple_one_for_one');
+
   checkChildren(path, spec, children.concat(templates), [...above, spec]);
   for (const template of isSimple ? children : templates) checkNotMoved(template, path);
 }
@@ -147,6 +152,7 @@ function checkWorker(spec: ChildSpec, path: string): void {
   if (!isLogic && 'children' in spec)
     throw invalid(path, 'type', spec.type, "'supervisor' for a child that has children");
   if (!isLogic) throw invalid(path, 'logic', logic, 'XState actor logic');
+
   oneOf(path, 'type', spec.type, ['worker']);
   if ('keyed' in spec) throw invalid(path, 'keyed', 'a worker', 'set on its supervisor');
   const systemId: unknown = spec.systemId;
@@ -155,11 +161,13 @@ function checkWorker(spec: ChildSpec, path: string): void {
   const snapshot: unknown = spec.snapshot;
   if (snapshot !== undefined && (typeof snapshot !== 'object' || snapshot === null))
     throw invalid(path, 'snapshot', snapshot, 'what `getPersistedSnapshot` gave');
+
   checkMailbox(path, spec);
   checkResume(path, spec);
   const ready: unknown = spec.ready;
   if (ready !== undefined && typeof ready !== 'function')
     throw invalid(path, 'ready', ready, 'a function of the snapshot');
+
   checkNumber(path, 'startTimeoutMs', spec.startTimeoutMs, 0, 'milliseconds ≥ 0');
   checkLifecycle(path, spec);
   checkBackoff(path, 'backoff', spec.backoff);
@@ -214,9 +222,10 @@ function checkMailbox(path: string, { mailbox, ready }: ChildSpec): void {
 
 function checkResume(path: string, { resume, placement, logic }: ChildSpec): void {
   if (resume === undefined || resume === 'fresh' || resume === 'snapshot') return;
-  const found: unknown = resume;
-  const isOptions = typeof found === 'object' && found !== null && resume.from === 'snapshot';
-  if (!isOptions) throw invalid(path, 'resume', found, 'fresh, snapshot, or an options object');
+  const value: unknown = resume;
+  const isOptions = typeof value === 'object' && value !== null && resume.from === 'snapshot';
+  if (!isOptions) throw invalid(path, 'resume', value, 'fresh, snapshot, or an options object');
+
   const { durability, version, migrate, beginAnew, failuresMax, remember, history = 0 } = resume;
   if (!Number.isInteger(history) || history < 0 || history > HISTORY_MAX)
     throw invalid(path, 'resume.history', history, `an integer from 0 to ${HISTORY_MAX}`);
@@ -230,6 +239,7 @@ function checkResume(path: string, { resume, placement, logic }: ChildSpec): voi
     throw invalid(path, 'resume.errors', resume.errors, ERROR_CLASSES_WANTED);
   if (resume.onMisfit !== 'hold')
     oneOf(path, 'resume.onMisfit', resume.onMisfit, ['suspend', 'fresh']);
+
   checkDurability(path, durability, placement === 'thread');
   if (version !== undefined && typeof version !== 'string')
     throw invalid(path, 'resume.version', version, 'a string');
@@ -298,27 +308,27 @@ export function checkId(id: unknown, parent: string): string {
   return parent === '' ? id : `${parent}/${id}`;
 }
 
-function oneOf(path: string, field: string, found: unknown, allowed: readonly string[]): void {
-  if (found === undefined || (typeof found === 'string' && allowed.includes(found))) return;
-  throw invalid(path, field, found, `one of ${allowed.join(', ')}`);
+function oneOf(path: string, field: string, value: unknown, allowed: readonly string[]): void {
+  if (value === undefined || (typeof value === 'string' && allowed.includes(value))) return;
+  throw invalid(path, field, value, `one of ${allowed.join(', ')}`);
 }
 
 /** Accepts an integer or `Infinity`. */
-function checkCount(path: string, field: string, found: number | undefined, min: number): void {
-  checkNumber(path, field, found, min, `a whole number ≥ ${min}`);
-  if (found !== undefined && found !== Infinity && !Number.isInteger(found))
-    throw invalid(path, field, found, `a whole number ≥ ${min}`);
+function checkCount(path: string, field: string, value: number | undefined, min: number): void {
+  checkNumber(path, field, value, min, `a whole number ≥ ${min}`);
+  if (value !== undefined && value !== Infinity && !Number.isInteger(value))
+    throw invalid(path, field, value, `a whole number ≥ ${min}`);
 }
 
 function checkNumber(
   path: string,
   field: string,
-  found: unknown,
+  value: unknown,
   min: number,
   wanted: string,
 ): void {
-  if (found === undefined) return;
-  if (typeof found !== 'number' || !(found >= min)) throw invalid(path, field, found, wanted);
+  if (value === undefined) return;
+  if (typeof value !== 'number' || !(value >= min)) throw invalid(path, field, value, wanted);
 }
 
 /**
@@ -351,9 +361,9 @@ function checkThreadModule(path: string, place: ThreadPlace): void {
     throw invalid(path, 'logic.export', place.export, 'the name of an export');
   if (!(place.heartbeatTimeoutMs > 0))
     throw invalid(path, 'heartbeatTimeoutMs', place.heartbeatTimeoutMs, 'milliseconds > 0');
-  for (const [limit, found] of Object.entries(place.resourceLimits))
-    if (!(typeof found === 'number' && found > 0))
-      throw invalid(path, `resourceLimits.${limit}`, found, 'MiB > 0');
+  for (const [limit, sizeMb] of Object.entries(place.resourceLimits))
+    if (!(typeof sizeMb === 'number' && sizeMb > 0))
+      throw invalid(path, `resourceLimits.${limit}`, sizeMb, 'MiB > 0');
 }
 
 const inlineLogic = (path: string): Error =>

@@ -30,9 +30,9 @@ export const causeOf = (reason: ExitReason): unknown =>
 /** Wraps a thrown value in a coded error. */
 export function codedCause(path: string, thrown: unknown): CodedError {
   if (thrown instanceof CodedError) return thrown;
-  const found =
+  const description =
     thrown instanceof Error ? `${thrown.name}: ${thrown.message}` : errorMessage(thrown);
-  const sentence = `${path} crashed with ${found.replace(/\.$/, '')}.`;
+  const sentence = `${path} crashed with ${description.replace(/\.$/, '')}.`;
   return supervisorError('MESH_ERR_SUPERVISOR_CHILD_CRASHED', sentence, {
     cause: thrown,
     details: { path },

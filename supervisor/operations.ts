@@ -154,16 +154,17 @@ const whenIdle = <Result>(
  */
 export const startChild = (
   supervisor: Supervisor | undefined,
-  given: AnyChildSpec | TemplateChild,
+  requested: AnyChildSpec | TemplateChild,
 ) =>
   new Promise<StartChildResult>((reply) => {
     if (!supervisor) {
       reply(NOT_FOUND);
       return;
     }
+
     const { children } = supervisor;
-    const spec = checkedSpec(supervisor, given);
-    const { id } = given;
+    const spec = checkedSpec(supervisor, requested);
+    const { id } = requested;
     supervisor.request(() => {
       if (id !== undefined && supervisor.scope.policy?.claim(supervisor, id, spec, reply)) return;
       const present = id === undefined ? undefined : children.get(id);
@@ -359,25 +360,29 @@ const aborted = (path: string): Error =>
  */
 function checkedSpec(
   { path, isSimple, scope, spec: { children, autoShutdown = 'never' } }: Supervisor,
-  given: AnyChildSpec | TemplateChild,
+  requested: AnyChildSpec | TemplateChild,
 ): AnyChildSpec {
   if (!isSimple) {
-    checkChildSpec(given as AnyChildSpec, path, autoShutdown);
-    scope.policy?.check(given as AnyChildSpec, path);
-    const addedPath = `${path}/${given.id}`;
-    checkNotKeyed(given as AnyChildSpec, addedPath);
+    const added = requested as AnyChildSpec;
+    checkChildSpec(added, path, autoShutdown);
+    scope.policy?.check(added, path);
+    const addedPath = `${path}/${added.id}`;
+    checkNotKeyed(added, addedPath);
+
     const { toStored, toCurrent } = scope.host.formerPaths;
     // A fixed child that was deleted may be added again.
-    if (!children?.includes(given as AnyChildSpec)) checkNotMoved(given as AnyChildSpec, path);
+    if (!children?.includes(added)) checkNotMoved(added, path);
     if (toCurrent(toStored(addedPath)) !== addedPath)
-      throw invalidSpec(addedPath, 'id', given.id, "different from another child's `formerPath`");
-    scope.unknownFields.inSpec(given as AnyChildSpec, path);
-    return given as AnyChildSpec;
+      throw invalidSpec(addedPath, 'id', added.id, "different from another child's `formerPath`");
+
+    scope.unknownFields.inSpec(added, path);
+    return added;
   }
+
   const template = children?.[0] as AnyChildSpec;
-  const { id, input } = given as TemplateChild;
+  const { id, input } = requested as TemplateChild;
   const childPath = id === undefined ? path : checkId(id, path);
-  scope.unknownFields.inTemplateChild(given, path);
+  scope.unknownFields.inTemplateChild(requested, path);
   if (isSupervisorSpec(template) || input === undefined) return template;
   const spec: ChildSpec = { ...template, input };
   checkPlacement(childPath, spec);

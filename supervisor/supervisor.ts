@@ -536,6 +536,7 @@ export class Supervisor {
   advance(): number {
     const sequence = this.#sequence;
     if (!sequence || sequence.isBusy) return 0;
+
     sequence.isBusy = true;
     const { queue } = this.scope;
     let steps = 0;
@@ -549,6 +550,7 @@ export class Supervisor {
       queue.post({ run });
       return steps;
     }
+
     sequence.isBusy = false;
     if (this.#sequence === sequence && sequence.finished === sequence.children.length)
       sequence.done();

@@ -134,11 +134,13 @@ export class Asks {
         event.type,
         `${ASKS_PENDING_MAX} requests are already pending`,
       );
+
     const replyTo = this.#addressFor(path, `${this.#run}${++this.#number}${suffix}`);
     const promise = Promise.withResolvers<EventObject>();
     const timer = this.#startTimer(replyTo, timeoutMs);
     this.#pending.set(replyTo, { path, type: event.type, promise, timer, isQueued: false });
     this.#index(path).add(replyTo);
+
     try {
       if (!send({ ...event, replyTo } as Asked<EventObject>))
         this.fail(replyTo, 'UNREACHABLE', 'no actor could receive it');
@@ -233,9 +235,9 @@ export class Asks {
   }
 
   /** Rejects the request with this address, if it is still pending. */
-  fail(replyTo: string, reason: FailureReason, found: string, why?: Explanation): void {
+  fail(replyTo: string, reason: FailureReason, problem: string, why?: Explanation): void {
     const ask = this.#forget(replyTo);
-    ask?.promise.reject(failed(reason, ask.path, ask.type, found, why));
+    ask?.promise.reject(failed(reason, ask.path, ask.type, problem, why));
   }
 
   #index(path: string): Set<string> {
@@ -268,10 +270,10 @@ const failed = (
   by: FailureReason,
   path: string,
   type: string,
-  found: string,
+  problem: string,
   why?: Explanation,
 ): Error => {
-  const message = `The request ${type} to ${path} failed: ${found}.`;
+  const message = `The request ${type} to ${path} failed: ${problem}.`;
   return supervisorError(CODES[by], why ? `${message} ${why.message}` : message, {
     details: { path, type },
     ...(why?.hint && { hint: why.hint }),

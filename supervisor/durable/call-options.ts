@@ -49,15 +49,15 @@ export function checkCallOptions(
 ): void {
   if (typeof options !== 'object' || options === null) return;
   if (runsSql(options)) throw misplacedClient(call, path);
-  const known: Fields = OPTIONS[call];
+  const allowed: Fields = OPTIONS[call];
 
   for (const field in options) {
-    if (known[field]) continue;
+    if (allowed[field]) continue;
     const value = (options as Record<string, unknown>)[field];
     if (value === undefined) continue;
 
     if (field === 'client' || isMeantAsClient(field, value)) throw misplacedClient(call, path);
-    unknownFields.inOptions({ [field]: value }, known);
+    unknownFields.inOptions({ [field]: value }, allowed);
   }
 }
 

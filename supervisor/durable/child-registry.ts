@@ -125,7 +125,8 @@ export class ChildRegistry {
 
   #entryAt(path: string): RegistryEntry {
     const at = path.lastIndexOf('/');
-    const [parentPath, id] = [path.slice(0, at), path.slice(at + 1)];
+    const parentPath = path.slice(0, at);
+    const id = path.slice(at + 1);
     let entries = this.#entries.get(parentPath);
     if (!entries) this.#entries.set(parentPath, (entries = new Map()));
     let entry = entries.get(id);
@@ -153,8 +154,10 @@ export class ChildRegistry {
       if (spec) waiting.push({ id, entry, spec });
       else if (!note.status) unknown.push(id);
     }
+
     this.#waiting.set(supervisor, waiting);
     const children = this.addRestored(supervisor);
+
     if (!waiting.isEmpty)
       supervisor.scope.logger?.({
         level: 'warn',
@@ -202,10 +205,12 @@ export class ChildRegistry {
     const { children = [], templates = [] } = spec;
     let template = isSimple
       ? children[0]
-      : [...templates, ...children].find((one) => one.id === note.template);
+      : [...templates, ...children].find((candidate) => candidate.id === note.template);
     if (!template && templates.length > 0) {
       const machine = this.#persistence.machineOf(`${path}/${id}`);
-      template = templates.find((one) => machine !== undefined && machineOf(one) === machine);
+      template = templates.find(
+        (candidate) => machine !== undefined && machineOf(candidate) === machine,
+      );
     }
     if (!template || !(isSupervisorSpec(template) || isRemembered(template))) return undefined;
     // A child with `beginAnew` needs its input. Any other resumes from its snapshot.
@@ -237,10 +242,10 @@ export class ChildRegistry {
 
   #note(child: Child, status: ChildNote['status']): void {
     const entry = (child.registryEntry ??= this.#entryAt(child.path));
-    const known = entry.spec === child.spec ? entry.note : undefined;
-    if (known && known.status === status) return;
+    const previous = entry.spec === child.spec ? entry.note : undefined;
+    if (previous && previous.status === status) return;
     entry.spec = child.spec;
-    entry.note = { ...(known ?? noteOf(child)), status };
+    entry.note = { ...(previous ?? noteOf(child)), status };
     this.#persistence.writeNote('child', child.path, entry.note);
   }
 
@@ -326,14 +331,15 @@ function machineOf(spec: AnyChildSpec): string | undefined {
 
 function noteOf({ spec, supervisor }: Child): ChildNote {
   const { children = [], templates = [] } = supervisor.spec;
-  const hasCode = (one: AnyChildSpec): boolean =>
-    isSupervisorSpec(one) || isSupervisorSpec(spec)
-      ? one.type === spec.type &&
-        (one as SupervisorSpec).children === (spec as SupervisorSpec).children
-      : one.logic === spec.logic && isRemembered(one);
+  const hasCode = (candidate: AnyChildSpec): boolean =>
+    isSupervisorSpec(candidate) || isSupervisorSpec(spec)
+      ? candidate.type === spec.type &&
+        (candidate as SupervisorSpec).children === (spec as SupervisorSpec).children
+      : candidate.logic === spec.logic && isRemembered(candidate);
   const template = supervisor.isSimple
     ? children[0]
     : (templates.find(hasCode) ?? children.find(hasCode));
+
   const differing = DATA_FIELDS.filter(
     (key) => (spec as ChildSpec)[key] !== (template as ChildSpec | undefined)?.[key],
   );
@@ -341,6 +347,7 @@ function noteOf({ spec, supervisor }: Child): ChildNote {
     .map((key) => [key, (spec as ChildSpec)[key] ?? null] as const)
     .filter(([, value]) => plainJsonOf(value) !== undefined);
   const fields = Object.fromEntries(plain);
+
   return {
     template: template?.id,
     ...(plain.length > 0 ? { fields } : {}),

@@ -88,10 +88,12 @@ export function askOnce(
   const { id } = options;
   const attempt = async (asked: EventObject, address: string): Promise<void> => {
     if (typeof id !== 'string') return asks.fail(address, 'INVALID', 'its id is not a string');
+
     // The actor may have finished since its first reply, and would then refuse the event.
     if (persistence?.outcomeOf(path, id) !== undefined)
       await new Promise((resolve) => persistence.afterCommit(resolve));
     if (persistence?.outcomeOf(path, id) === undefined && !(await send(asked)).isDuplicate) return;
+
     if (persistence?.checkReuse(path, id, event.type))
       return asks.fail(address, 'INVALID', ID_REUSED);
     const outcome = persistence?.outcomeOf(path, id);
@@ -99,6 +101,7 @@ export function askOnce(
     else if (outcome !== undefined)
       asks.fail(address, 'UNANSWERED', 'its id belongs to an event whose reply was not kept');
   };
+
   const start = (asked: EventObject & { readonly replyTo?: string }): boolean => {
     const address = asked.replyTo as string;
     attempt(asked, address).catch((error: unknown) => {
@@ -109,6 +112,7 @@ export function askOnce(
     });
     return true;
   };
+
   return asks.ask(path, event, options, start, suffixOf(path, typeof id === 'string' ? id : ''));
 }
 

@@ -110,9 +110,10 @@ function rewrittenObject(
   for (const key in object) {
     // This runs for every field of every record. No reserved key is shorter than `ESCAPE`.
     const name = key.length < ESCAPE.length ? key : keyOf(key, object, position, isTop);
-    const given = object[key];
-    const field = typeof given === 'object' ? rewritten(given, position, replacer, keyOf) : given;
-    if (name !== key || !Object.is(field, given))
+    const original = object[key];
+    const field =
+      typeof original === 'object' ? rewritten(original, position, replacer, keyOf) : original;
+    if (name !== key || !Object.is(field, original))
       (entries ??= Object.entries(object))[index] = [name, field];
     index++;
   }

@@ -78,6 +78,7 @@ export function readRecord(
   } catch (cause) {
     return damaged(path, 'its record is not valid JSON', cause);
   }
+
   if (!isRecord(record)) return damaged(path, 'the stored data is not a record');
   if (record.format > RECORD_FORMAT)
     return newer(path, `format ${record.format}`, `format ${RECORD_FORMAT}`);
@@ -122,23 +123,23 @@ const NUMBERS = /^\d+(\.\d+)*$/;
  * Compares dotted version numbers. If the versions cannot be ordered, any difference counts as
  * newer.
  */
-export function isNewer(found: string | undefined, own: string | undefined): boolean {
-  if (found === undefined || found === own) return false;
-  if (own === undefined || !NUMBERS.test(found) || !NUMBERS.test(own)) return true;
+export function isNewer(stored: string | undefined, own: string | undefined): boolean {
+  if (stored === undefined || stored === own) return false;
+  if (own === undefined || !NUMBERS.test(stored) || !NUMBERS.test(own)) return true;
   const ownParts = own.split('.').map(Number);
-  const foundParts = found.split('.').map(Number);
-  for (let at = 0; at < Math.max(ownParts.length, foundParts.length); at++) {
-    const difference = (foundParts[at] ?? 0) - (ownParts[at] ?? 0);
+  const storedParts = stored.split('.').map(Number);
+  for (let at = 0; at < Math.max(ownParts.length, storedParts.length); at++) {
+    const difference = (storedParts[at] ?? 0) - (ownParts[at] ?? 0);
     if (difference !== 0) return difference > 0;
   }
   return false;
 }
 
 /** The error for a corrupt record. */
-export const damaged = (path: string, found: string, cause?: unknown): CodedError =>
-  journalError('MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED', `Cannot resume ${path}: ${found}.`, {
+export const damaged = (path: string, problem: string, cause?: unknown): CodedError =>
+  journalError('MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED', `Cannot resume ${path}: ${problem}.`, {
     cause,
-    details: { path, found },
+    details: { path, found: problem },
   });
 
 /** The error for a record that the journal has found to be corrupt. */
@@ -150,11 +151,11 @@ export function corrupt(path: string, text: string | null): CodedError {
   );
 }
 
-const newer = (path: string, found: string, known: string): CodedError =>
+const newer = (path: string, stored: string, supported: string): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_SNAPSHOT_NEWER',
-    `Cannot resume ${path}: its record has ${found}, but this program has ${known}.`,
-    { details: { path, found, known } },
+    `Cannot resume ${path}: its record has ${stored}, but this program has ${supported}.`,
+    { details: { path, found: stored, known: supported } },
   );
 
 /**

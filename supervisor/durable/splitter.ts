@@ -62,7 +62,8 @@ function containerOf(value: unknown): Container | undefined {
   }
   if (prototype === Map.prototype) {
     const map = value as Map<unknown, unknown>;
-    const [keys, values] = [[...map.keys()], [...map.values()]];
+    const keys = [...map.keys()];
+    const values = [...map.values()];
     return { type: 'entries', keys, values, create: (all) => new Map(all) };
   }
   if (!isPlainObject(value)) return undefined;
@@ -97,7 +98,8 @@ function traverse(value: unknown, visit: (detail: unknown) => void): void {
 }
 
 function isUnchanged({ mutable, trace }: KnownPart): boolean {
-  let [at, isSame] = [0, true];
+  let at = 0;
+  let isSame = true;
   if (mutable.length > 0)
     traverse(mutable, (detail) => (isSame &&= Object.is(detail, trace[at++])));
   return isSame;
@@ -108,7 +110,9 @@ function sliceEnd(text: string, from: number): number {
   const last = from + 1.5 * PART_CHARS;
   if (last >= text.length) return text.length;
 
-  let [end, hash, highest] = [last, 0, -Infinity];
+  let end = last;
+  let hash = 0;
+  let highest = -Infinity;
   for (let at = from; at < last; at++) {
     // The shift leaves only the last 32 characters in the hash.
     hash = ((hash << 1) + Math.imul(text.charCodeAt(at), 0x9e3779b1)) | 0;
@@ -174,15 +178,17 @@ export class Splitter {
     if (type !== 'fields') return this.#prepareList(container, depth);
     if (keys?.some((key) => (key as string).includes(MARK_PREFIX))) return value;
     if (values.length > RECORD_KEYS_MAX) return this.#prepareList(container, depth);
-    return container.create(values.map((one, at) => [keys?.[at], this.#prepare(one, depth + 1)]));
+    return container.create(
+      values.map((field, at) => [keys?.[at], this.#prepare(field, depth + 1)]),
+    );
   }
 
   #prepareText(text: string): Verbatim {
     const ids: string[] = [];
     for (let at = 0; at < text.length;) {
-      let part = this.#known.get(text.slice(at, at + SLICE_KEY_CHARS))?.find((known) => {
-        const slice = known.type === 'text' && (known.values[0] as string);
-        return slice && slice === text.slice(at, known.isOpen ? undefined : at + slice.length);
+      let part = this.#known.get(text.slice(at, at + SLICE_KEY_CHARS))?.find((candidate) => {
+        const slice = candidate.type === 'text' && (candidate.values[0] as string);
+        return slice && slice === text.slice(at, candidate.isOpen ? undefined : at + slice.length);
       });
       if (!part) {
         const end = sliceEnd(text, at);
@@ -203,7 +209,8 @@ export class Splitter {
     const entries: Entry[] = [];
     const ids: string[] = [];
     /** The items from `from` on, with about `chars` characters, are in no part yet. */
-    let [from, chars] = [0, 0];
+    let from = 0;
+    let chars = 0;
 
     const endRun = (): void => {
       if (ids.length === 0) return;
@@ -224,19 +231,22 @@ export class Splitter {
         endRun();
         for (let at = from; at < to; at++) entries.push([keys?.[at], values[at]]);
       }
-      [from, chars] = [to, 0];
+      from = to;
+      chars = 0;
     };
 
     for (let at = 0; at < values.length;) {
-      const known = this.#find(container, at);
-      if (known) {
+      const unchanged = this.#find(container, at);
+      if (unchanged) {
         if (from < at) flush(at);
-        add(known);
-        from = at += known.values.length;
+        add(unchanged);
+        at += unchanged.values.length;
+        from = at;
         continue;
       }
 
-      const [key, item] = [keys?.[at], values[at]];
+      const key = keys?.[at];
+      const item = values[at];
       this.#fits = typeof key !== 'object' && !(type === 'fields' && isReservedKey(key as string));
       const size = this.#charsOf(item, ITEM_CHARS_MAX) + (keys ? this.#charsOf(key, 0) : 0);
       if (this.#fits && size <= ITEM_CHARS_MAX) {
@@ -271,7 +281,8 @@ export class Splitter {
   /** Returns undefined if an item cannot be serialized. The head then reports it. */
   #create(container: Container, from: number, to: number, isOpen: boolean): KnownPart | undefined {
     const { type } = container;
-    const [keys, values] = [container.keys?.slice(from, to), container.values.slice(from, to)];
+    const keys = container.keys?.slice(from, to);
+    const values = container.values.slice(from, to);
     const entries = keys?.map((key, at) => [key, values[at]]);
     const context = type === 'fields' ? Object.fromEntries(entries ?? []) : (entries ?? values);
     const text = plainJsonOf({ context })?.slice('{"context":['.length, -']}'.length);
@@ -316,8 +327,8 @@ export class Splitter {
 const read = new WeakMap<Part, Partial<Record<RunType, Contents>>>();
 
 function contentsOf(part: Part, type: RunType): Contents {
-  const known = read.get(part) ?? {};
-  if (known[type]) return known[type];
+  const cached = read.get(part) ?? {};
+  if (cached[type]) return cached[type];
 
   const { text } = part;
   const forms = {
@@ -331,7 +342,7 @@ function contentsOf(part: Part, type: RunType): Contents {
   const contents = containerOf(
     type === 'entries' ? new Map(parsed as Entry[]) : parsed,
   ) as Contents;
-  read.set(part, { ...known, [type]: contents });
+  read.set(part, { ...cached, [type]: contents });
   return contents;
 }
 

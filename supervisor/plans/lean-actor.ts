@@ -266,7 +266,8 @@ class LeanActor {
     }
     this._processingStatus = RUNNING;
     if (system._isInspected === false) return this;
-    const [actorRef, sourceRef] = [internals(this), internals(this._parent)];
+    const actorRef = internals(this);
+    const sourceRef = internals(this._parent);
     const event = { type: 'xstate.init', input };
     system._sendInspectionEvent({ type: '@xstate.event', sourceRef, actorRef, event });
     system._sendInspectionEvent({ type: '@xstate.snapshot', actorRef, event, snapshot });
@@ -282,6 +283,7 @@ function scopeOf(actor: LeanActor): object {
   usedOf(actor).system = system;
   const { id, sessionId, logger } = actor;
   const defer = (task: () => void): void => (usedOf(actor).tasks ??= new Fifo()).push(task);
+
   return {
     self: actor,
     id,

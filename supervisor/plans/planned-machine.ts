@@ -52,22 +52,22 @@ export const hasPlans = (logic: AnyActorLogic): boolean => plansOf(logic) !== un
 /** Returns the logic with plans if it is a machine that supports them, and otherwise unchanged. */
 export function planned(logic: AnyActorLogic): AnyActorLogic {
   if (hasPlans(logic)) return logic;
-  let found = plannedMachines.get(logic);
-  if (typeof found !== 'object') {
-    found = unlessItFails(() => (isPlannable(logic) ? withPlans(logic) : undefined)) ?? logic;
-    plannedMachines.set(logic, found);
+  let cached = plannedMachines.get(logic);
+  if (typeof cached !== 'object') {
+    cached = unlessItFails(() => (isPlannable(logic) ? withPlans(logic) : undefined)) ?? logic;
+    plannedMachines.set(logic, cached);
   }
-  return found;
+  return cached;
 }
 
 /** Counts a start or a step of the logic, and returns it with plans once planning pays back. */
 export function plannedIfBusy(logic: AnyActorLogic): AnyActorLogic {
   if (hasPlans(logic)) return logic;
-  const known = plannedMachines.get(logic) ?? 0;
-  if (typeof known === 'object') return known;
-  if (known >= USES_BEFORE_PLANNING) return planned(logic);
+  const logicOrUses = plannedMachines.get(logic) ?? 0;
+  if (typeof logicOrUses === 'object') return logicOrUses;
+  if (logicOrUses >= USES_BEFORE_PLANNING) return planned(logic);
 
-  plannedMachines.set(logic, known + 1);
+  plannedMachines.set(logic, logicOrUses + 1);
   return logic;
 }
 
@@ -155,6 +155,7 @@ class MachinePlans {
     if (!start || this.#configurations.isFull)
       return this.#machine.getInitialSnapshot(scope, input);
     if (start.shared) return start.shared;
+
     const event = { type: 'xstate.init', input };
     let { base } = start;
     try {

@@ -131,7 +131,9 @@ function deliverOne(cell: Cell, deliver: Deliver): boolean {
   if (entry) deliver(cell, entry);
   return (
     entry !== undefined ||
-    (cell.owned?.values().some((one) => deliverOne(cellOf(cell.host, internals(one)), deliver)) ??
+    (cell.owned
+      ?.values()
+      .some((child) => deliverOne(cellOf(cell.host, internals(child)), deliver)) ??
       false)
   );
 }

@@ -266,7 +266,8 @@ const stopCommands = new WeakMap<AnyActorLogic, EventObject | null>();
 export function stopCommandOf(logic: AnyActorLogic): EventObject | null {
   let command = stopCommands.get(logic);
   if (command === undefined) {
-    const named = [STOP_COMMAND, OLD_STOP_COMMAND].find((one) => declares(logic, one)) ?? null;
+    const named =
+      [STOP_COMMAND, OLD_STOP_COMMAND].find((command) => declares(logic, command)) ?? null;
     // In a machine without a final state, `stop` is an ordinary event, and waiting for an exit
     // would be pointless.
     command = named === OLD_STOP_COMMAND && !hasEnd(logic) ? null : named;

@@ -294,6 +294,7 @@ class TreeActor extends PathRef {
     let isWanted = true;
     const listener = refs.listenerFor(type, (event) => (isWanted ? handler(event) : undefined));
     const unlisten = refs.listen(this.id, listener);
+
     const unwatch = this.#watch(undefined, (child) => {
       // `restartChild` may still restart the child.
       if (this.#port.childAt(this.id)) return;
@@ -302,6 +303,7 @@ class TreeActor extends PathRef {
       if (child)
         refs.lastListeners.set(child, [...(refs.lastListeners.get(child) ?? []), listener]);
     });
+
     return {
       unsubscribe: () => {
         isWanted = false;
@@ -322,6 +324,7 @@ class TreeActor extends PathRef {
       this.#early?.delete(notify);
       notify((this.#last = snapshot));
     };
+
     let followed: AnyActorRef | undefined;
     let subscription: Subscription | undefined;
     /** Subscribes to the current incarnation. Returns false if there is no new one. */
@@ -334,6 +337,7 @@ class TreeActor extends PathRef {
       subscription = actor.subscribe({ next, error: () => {} });
       return true;
     };
+
     const unsubscribe = (): void => {
       this.#early?.delete(notify);
       unwatch();
@@ -344,11 +348,13 @@ class TreeActor extends PathRef {
       const last = this.getSnapshot();
       return last.status === 'error' ? observer.error?.(last.error) : observer.complete?.();
     });
+
     const unwatch = this.#watch(() => {
       if (follow()) next(this.getSnapshot());
     }, end);
     this.#early?.add(notify);
     follow();
+
     const final = this.#final;
     const isKnown = final && (final === this.#last || this.#port.childAt(this.id));
     if (isKnown || this.#port.hasEnded()) end();
@@ -381,6 +387,7 @@ class TreeActor extends PathRef {
       if (unwatch.length > 0 && (this.#final || port.hasEnded())) onEnd(child);
       return 1;
     };
+
     // A child also exits with any of its ancestors, and may be missing after that ancestor
     // restarts.
     for (let path = this.id; path !== ''; path = parentOf(path))
@@ -393,6 +400,7 @@ class TreeActor extends PathRef {
           else queue.post({ run });
         }),
       );
+
     // Let a `startChild` right after this call run first, because the caller then wants the new
     // child, not the old result.
     if (this.#final) queue.post({ run: () => (queue.post({ run }), 1) });

@@ -19,16 +19,17 @@ const twins = new WeakMap<object, readonly (readonly [NodeInternals, NodeInterna
 
 function twinsOf(machine: AnyActorLogic): readonly (readonly [NodeInternals, NodeInternals])[] {
   const { idMap } = machine as unknown as { idMap: ReadonlyMap<string, NodeInternals> };
-  let found = twins.get(idMap);
-  if (found) return found;
-  found = [...idMap.values()]
+  let pairs = twins.get(idMap);
+  if (pairs) return pairs;
+
+  pairs = [...idMap.values()]
     .filter(({ transitions }) => transitions.has('*'))
     .map((node) => {
       const named = new Map([...node.transitions].filter(([descriptor]) => descriptor !== '*'));
       return [node, Object.create(node, { transitions: { value: named } }) as NodeInternals];
     });
-  twins.set(idMap, found);
-  return found;
+  twins.set(idMap, pairs);
+  return pairs;
 }
 
 /** Calls `deliver` with `*` transitions disabled for lifecycle events and supervisor commands. */

@@ -146,9 +146,12 @@ export function fit(
     mail: [],
     addresses,
   };
-  const [before, saved] = [stored.snapshot, migrated] as [SavedMachine, SavedMachine];
+
+  const before = stored.snapshot as SavedMachine;
+  const saved = migrated as SavedMachine;
   const target = { machine, before, saved, from: [], to: [], input };
   const snapshot = new MachineFit(result, target).run();
+
   // Keep the stored order, which breaks ties between timers that are due at the same time.
   const deadlines = (stored.deadlines ?? []).flatMap((old) => {
     const deadline = result.deadlines.get(old);
@@ -156,6 +159,7 @@ export function fit(
     const to = typeof deadline.to === 'string' ? deadline.to : addresses.get(deadline.to.join('/'));
     return to === undefined ? [] : [{ ...deadline, to }];
   });
+
   const { changes, mail } = result;
   const waits = [...result.waits];
   const release = releaseOf(machine) as string;
@@ -194,19 +198,23 @@ class MachineFit {
     const { before, saved, to } = this.#target;
     if (saved.value === undefined || (before.context && !saved.context))
       this.#refuse('its snapshot has no `value` or no `context`');
+
     const isActive = saved.status === 'active';
     const { value, nodes } = this.#states(isActive);
     const historyValue = this.#history();
     this.#followMigratedChildren();
     const fresh = isActive ? this.#pairWaits(nodes) : [];
+
     const kept = withRefs(saved.context, (ref) => {
       this.#referenced.add(ref.id);
       return { ...ref, id: this.#idOf(ref.id) };
     });
     const context = { ...this.#defaults(), ...(kept as object) };
+
     for (const wait of fresh) this.#begin(wait, context);
     this.#moveDeadlines();
     this.#moveUnread();
+
     const eventless = isActive && nodes.find(({ always }) => always?.length);
     if (eventless && !this.#result.isUpgrade) {
       const shown = withRefs(context, () => NO_ACTOR);
@@ -266,7 +274,7 @@ class MachineFit {
     const lost = leaves.find((leaf) => !nodes.includes(leaf));
     const activeIn = (node: StateNode) => nodes.filter(({ parent }) => parent === node);
     const conflicting =
-      lost?.parent ?? nodes.find((one) => one.type === 'compound' && activeIn(one)[1]);
+      lost?.parent ?? nodes.find((node) => node.type === 'compound' && activeIn(node)[1]);
     if (conflicting) {
       this.#ambiguous(`${conflicting.id} would be in two states at once`);
       return this.#states(isActive, leaves.slice(0, -1));
@@ -280,23 +288,27 @@ class MachineFit {
     const saved = Object.entries(this.#target.saved.historyValue ?? {}).map(([id, kept]) => ({
       id,
       node: this.#nodeWithId(id),
-      kept: kept.map((one) => ({ id: one.id, node: this.#nodeWithId(one.id) })),
+      kept: kept.map((state) => ({ id: state.id, node: this.#nodeWithId(state.id) })),
     }));
+
     const history: Record<string, { id: string }[]> = {};
     for (const { id, node, kept } of saved) {
       if (node?.type === 'history') {
-        for (const one of kept)
-          if (one.node && isBelow(one.node, node.parent))
-            (history[node.id] ??= []).push({ id: one.node.id });
+        for (const state of kept)
+          if (state.node && isBelow(state.node, node.parent))
+            (history[node.id] ??= []).push({ id: state.node.id });
           else
-            this.#ambiguous(`history ${id} remembers state ${one.id}, which does not exist there`);
+            this.#ambiguous(
+              `history ${id} remembers state ${state.id}, which does not exist there`,
+            );
         continue;
       }
+
       const lookalike = nodesOf(this.#machine).find(
-        (one) =>
-          one.type === 'history' &&
-          !saved.some((other) => other.node === one) &&
-          kept.every((state) => !state.node || isBelow(state.node, one.parent)),
+        (candidate) =>
+          candidate.type === 'history' &&
+          !saved.some((other) => other.node === candidate) &&
+          kept.every((state) => !state.node || isBelow(state.node, candidate.parent)),
       );
       if (lookalike)
         this.#ambiguous(`history ${id} is gone, and ${lookalike.id} may be the same one`);
@@ -311,7 +323,7 @@ class MachineFit {
     const added = [...this.#children].filter(([id]) => !Object.hasOwn(before, id));
     for (const [id, child] of added) {
       const isOnly = removed.length === 1 && added.length === 1;
-      const [old, other] = removed.filter((one) => isOnly || before[one]?.src === child.src);
+      const [old, other] = removed.filter((oldId) => isOnly || before[oldId]?.src === child.src);
       if (old === undefined || other !== undefined || this.#children.has(old)) continue;
       this.#children.delete(id);
       this.#children.set(old, child);
@@ -337,16 +349,18 @@ class MachineFit {
             .filter((name) => name.startsWith(prefix))
             .map((name) => name.slice(prefix.length))
             .filter((id) => !children.some((child) => id.startsWith(`${child}/`)));
+
     const stateIds = [
       ...leavesOf(before.value)
         .flatMap(withAncestors)
         .map((path) => `${this.#machine.id}.${path}`),
       ...nodesOf(this.#machine).map(({ id }) => id),
     ];
+
     return [...new Set(ids)].map((id) => {
       const child = this.#children.get(id);
       const [stateId] = stateIds
-        .filter((one) => isGenerated(id) && id.endsWith(`.${one}`))
+        .filter((candidate) => isGenerated(id) && id.endsWith(`.${candidate}`))
         .sort((a, b) => b.length - a.length);
       const guess = isGenerated(id) ? id.replace(TIMER_PREFIX, '').replace(/\..*/s, '') : id;
       return {
@@ -376,6 +390,7 @@ class MachineFit {
       src === undefined ||
       src === invocation?.src ||
       (INLINE.test(src) && INLINE.test(invocation?.src ?? ''));
+
     return [
       (old, wait) => this.#ids.get(old.id) === wait.id,
       (old, wait) => samePlace(old, wait) && sameLogic(old, wait),
@@ -420,9 +435,9 @@ class MachineFit {
     if (lost.length < old.length || (isComputed && lost.length * gained.length > 1)) return [];
     // If timers were also added or removed, it is not known which of the new ones has fired.
     const candidates = lost.length === gained.length ? lost : lost.filter(({ isLive }) => isLive);
-    return candidates.flatMap((one, at): [OldWait, Wait][] => {
+    return candidates.flatMap((oldWait, at): [OldWait, Wait][] => {
       const wait = gained[at];
-      return wait && mayBeSame(one, wait) ? [[one, wait]] : [];
+      return wait && mayBeSame(oldWait, wait) ? [[oldWait, wait]] : [];
     });
   }
 
@@ -434,58 +449,64 @@ class MachineFit {
     const all = this.#oldWaits();
     const old = new Set(all.filter(({ id }) => this.#ids.get(id) !== null));
     const fresh = new Set(nodes.flatMap(waitsIn));
-    const pair = (one: OldWait, wait: Wait): void => {
-      this.#pairs.set(one.id, { old: one, wait });
-      old.delete(one);
+    const pair = (oldWait: OldWait, wait: Wait): void => {
+      this.#pairs.set(oldWait.id, { old: oldWait, wait });
+      old.delete(oldWait);
       fresh.delete(wait);
     };
+
     for (const rule of this.#rules(nodes))
-      for (const one of old) {
+      for (const oldWait of old) {
         const matches = (a: OldWait, b: Wait): boolean => a.kind === b.kind && rule(a, b);
-        const [wait, second] = [...fresh].filter((candidate) => matches(one, candidate));
-        if (wait && !second && ![...old].some((other) => other !== one && matches(other, wait)))
-          pair(one, wait);
+        const [wait, second] = [...fresh].filter((candidate) => matches(oldWait, candidate));
+        if (wait && !second && ![...old].some((other) => other !== oldWait && matches(other, wait)))
+          pair(oldWait, wait);
       }
+
     for (const node of nodes) {
-      const isOwn = (one: OldWait | Wait): boolean => one.kind === 'timer' && one.node === node;
-      for (const [one, wait] of this.#changedDelays(
+      const isOwn = (wait: OldWait | Wait): boolean => wait.kind === 'timer' && wait.node === node;
+      for (const [oldWait, wait] of this.#changedDelays(
         [...old].filter(isOwn),
         [...fresh].filter(isOwn),
       ))
-        pair(one, wait);
+        pair(oldWait, wait);
     }
+
     // A child that was spawned, or added by `migrate`, can take the place of the invocation with
     // the same ID.
     const listsWaits = this.#result.stored.release !== undefined;
     for (const [id, child] of this.#children) {
-      const wait = [...fresh].find((one) => one.id === this.#idOf(id));
-      if (!wait || all.some((one) => one.id === id)) continue;
+      const wait = [...fresh].find((candidate) => candidate.id === this.#idOf(id));
+      if (!wait || all.some((oldWait) => oldWait.id === id)) continue;
       if (listsWaits && this.#srcOf(child) !== wait.invocation?.src)
         this.#ambiguous(`the new ${describe(wait)} has the id of a spawned actor ${child.src}`);
       this.#pairs.set(id, { wait });
       fresh.delete(wait);
     }
-    for (const one of old) {
-      if (isLeft(one, nodes)) continue;
+
+    for (const oldWait of old) {
+      if (isLeft(oldWait, nodes)) continue;
       // If the old actor still has its name, an invocation of another actor is not a rename.
-      const isKept = Object.hasOwn(this.#machine.implementations.actors, one.src ?? '');
+      const isKept = Object.hasOwn(this.#machine.implementations.actors, oldWait.src ?? '');
       const lookalike = [...fresh].find(
-        (wait) => mayBeSame(one, wait) && (!isKept || wait.invocation?.src === one.src),
+        (wait) => mayBeSame(oldWait, wait) && (!isKept || wait.invocation?.src === oldWait.src),
       );
       if (lookalike)
         this.#ambiguous(
-          `${describe(one, one.src)} is gone and ${describe(lookalike, lookalike.invocation?.src)} is new, ` +
+          `${describe(oldWait, oldWait.src)} is gone and ${describe(lookalike, lookalike.invocation?.src)} is new, ` +
             'and `meta.renamed` does not say whether they are the same',
         );
     }
-    for (const one of all.filter(({ id }) => !this.#pairs.has(id))) {
-      this.#ids.set(one.id, null);
-      if (one.isLive) this.#note('ends', describe(one, one.src));
+
+    for (const oldWait of all.filter(({ id }) => !this.#pairs.has(id))) {
+      this.#ids.set(oldWait.id, null);
+      if (oldWait.isLive) this.#note('ends', describe(oldWait, oldWait.src));
     }
+
     // Without a list of waits, a new wait cannot be distinguished from a completed one, so none is
     // started.
     const spent = listsWaits ? [] : [...fresh];
-    for (const wait of [...this.#pairs.values().map((one) => one.wait), ...spent])
+    for (const wait of [...this.#pairs.values().map((paired) => paired.wait), ...spent])
       this.#result.waits.add(this.#addressOf(wait));
     return listsWaits ? [...fresh] : [];
   }
@@ -515,6 +536,7 @@ class MachineFit {
     const { isUpgrade, stored } = this.#result;
     // Every fingerprint covers the context fields of the top machine.
     if (isUpgrade && stored.release !== undefined && this.#target.to.length === 0) return {};
+
     const { context } = this.#machine.config as { readonly context?: unknown };
     // A child's input is not stored, but an empty input still yields the fields that do not depend
     // on it.
@@ -526,7 +548,7 @@ class MachineFit {
           typeof context === 'function' ? context({ input: input(), spawn: () => {} }) : context;
         return Object.fromEntries(
           Object.entries(initial ?? {}).filter(
-            ([, one]) => one !== undefined && !Number.isNaN(one),
+            ([, value]) => value !== undefined && !Number.isNaN(value),
           ),
         );
       } catch {
@@ -578,6 +600,7 @@ class MachineFit {
     const { addresses, waits, isLenient } = this.#result;
     const children: Record<string, SavedChild> = {};
     addresses.set(from.join('/'), to);
+
     for (const [old, child] of this.#children) {
       const id = this.#idOf(old);
       if (id === null) continue;
@@ -607,6 +630,7 @@ class MachineFit {
     const logic = logicOf(this.#machine, src) ?? this.#refuse(`actor ${src} does not exist`);
     if (isMachine(logic) !== 'value' in child.snapshot)
       this.#refuse(`actor ${src} has become another kind of logic`);
+
     const snapshot = isMachine(logic)
       ? new MachineFit(this.#result, {
           from: [...from, old],
@@ -617,6 +641,7 @@ class MachineFit {
           input: () => evaluate(invocation?.input, context),
         }).run()
       : child.snapshot;
+
     const options = invocation && {
       systemId: invocation.systemId,
       syncSnapshot: invocation.onSnapshot !== undefined,
@@ -648,21 +673,21 @@ const describe = ({ kind, id }: Pick<Wait, 'kind' | 'id'>, src?: string): string
   `${kind} ${id}${src === undefined || INLINE.test(src) ? '' : ` (${src})`}`;
 
 /** Computes an `input` or a delay. */
-const evaluate = (given: unknown, context: object): unknown =>
-  typeof given === 'function'
-    ? given({ context: withRefs(context, () => NO_ACTOR), event: INIT, self: NO_ACTOR })
-    : given;
+const evaluate = (expression: unknown, context: object): unknown =>
+  typeof expression === 'function'
+    ? expression({ context: withRefs(context, () => NO_ACTOR), event: INIT, self: NO_ACTOR })
+    : expression;
 
 /** Replaces the references to children that XState has written into a context. */
 export function withRefs(
   value: unknown,
   replace: (ref: { readonly id: string }) => object,
 ): unknown {
-  if (Array.isArray(value)) return value.map((one) => withRefs(one, replace));
+  if (Array.isArray(value)) return value.map((item) => withRefs(item, replace));
   if (typeof value !== 'object' || value === null) return value;
   if (Object.getPrototypeOf(value) !== Object.prototype) return value;
   if ('xstate$$type' in value) return replace(value as never);
   return Object.fromEntries(
-    Object.entries(value).map(([key, one]) => [key, withRefs(one, replace)]),
+    Object.entries(value).map(([key, field]) => [key, withRefs(field, replace)]),
   );
 }
