@@ -6,7 +6,15 @@ import {
   isSupervisorSpec,
   restartOf,
   type AnyChildSpec,
+  type AutoShutdown,
+  type BoundedMailbox,
   type ChildSpec,
+  type MailboxOnRestart,
+  type Overflow,
+  type Placement,
+  type RestartType,
+  type Shutdown,
+  type Strategy,
   type SupervisorSpec,
   type TreeSpec,
 } from './child-spec.ts';
@@ -16,21 +24,43 @@ import { ERROR_CLASSES_WANTED, areErrorClasses } from './error-classes.ts';
 import type { ResumeOptions } from './durable/resume-options.ts';
 import { assertClonable, isThreadLogic, type ThreadPlace } from './threads/thread-logic.ts';
 
-const STRATEGIES = ['one_for_one', 'one_for_all', 'rest_for_one', 'simple_one_for_one'];
-const RESTARTS = ['permanent', 'transient', 'temporary'];
-const AUTO_SHUTDOWNS = ['never', 'any_significant', 'all_significant'];
-const MAILBOXES = ['keep', 'drop', 'dead_letter'];
-const OVERFLOWS = ['drop_newest', 'drop_oldest', 'refuse'];
-const CALL_FIELDS: (keyof CallPolicy)[] = [
-  'attempts',
-  'timeoutMs',
-  'backoff',
-  'concurrency',
-  'perSecond',
-  'isFinal',
-  'retryAfterMs',
-];
-const WHILE_STARTING = ['deliver', 'stash'];
+/** Lists the strings of a union type. The compiler rejects a table that lacks any of them. */
+const allOf = <Union>(table: Record<Extract<Union, string>, true>): string[] => Object.keys(table);
+
+const STRATEGIES = allOf<Strategy>({
+  one_for_one: true,
+  one_for_all: true,
+  rest_for_one: true,
+  simple_one_for_one: true,
+});
+const RESTARTS = allOf<RestartType>({ permanent: true, transient: true, temporary: true });
+const SHUTDOWNS = allOf<Shutdown>({ brutal_kill: true, infinity: true });
+const AUTO_SHUTDOWNS = allOf<AutoShutdown>({
+  never: true,
+  any_significant: true,
+  all_significant: true,
+});
+const PLACEMENTS = allOf<Placement>({ local: true, thread: true });
+const MAILBOXES = allOf<MailboxOnRestart>({ keep: true, drop: true, dead_letter: true });
+const OVERFLOWS = allOf<Overflow>({ drop_newest: true, drop_oldest: true, refuse: true });
+const WHILE_STARTING = allOf<BoundedMailbox['whileStarting']>({ deliver: true, stash: true });
+const ON_MISFIT = allOf<Exclude<ResumeOptions['onMisfit'], 'hold'>>({ suspend: true, fresh: true });
+const CALL_FIELDS = allOf<keyof CallPolicy>({
+  attempts: true,
+  timeoutMs: true,
+  backoff: true,
+  concurrency: true,
+  perSecond: true,
+  isFinal: true,
+  retryAfterMs: true,
+});
+const CALL_BACKOFF_FIELDS = allOf<keyof NonNullable<CallPolicy['backoff']>>({
+  minMs: true,
+  maxMs: true,
+  factor: true,
+  jitter: true,
+});
+
 /** The maximum nesting depth of supervisors. A deeper tree is assumed to be a mistake. */
 const LEVELS_MAX = 100;
 /** The maximum ID length, which keeps paths readable. */
@@ -117,7 +147,7 @@ function checkChildren(
 export function checkChildSpec(
   spec: AnyChildSpec,
   parent: string,
-  autoShutdown: NonNullable<SupervisorSpec['autoShutdown']>,
+  autoShutdown: AutoShutdown,
   above: readonly SupervisorSpec[] = [],
 ): void {
   if (typeof spec !== 'object' || spec === null)
@@ -204,7 +234,7 @@ function checkCallPolicy(path: string, field: string, policy: CallPolicy): void 
 
   checkBackoff(path, `${field}.backoff`, policy.backoff);
   for (const key of Object.keys(policy.backoff ?? {}))
-    oneOf(path, `a field of ${field}.backoff`, key, ['minMs', 'maxMs', 'factor', 'jitter']);
+    oneOf(path, `a field of ${field}.backoff`, key, CALL_BACKOFF_FIELDS);
 }
 
 function checkMailbox(path: string, { mailbox, ready }: ChildSpec): void {
@@ -237,8 +267,7 @@ function checkResume(path: string, { resume, placement, logic }: ChildSpec): voi
     throw invalid(path, 'resume.parts', true, 'false in a thread, whose state is copied whole');
   if (resume.errors !== undefined && !areErrorClasses(resume.errors))
     throw invalid(path, 'resume.errors', resume.errors, ERROR_CLASSES_WANTED);
-  if (resume.onMisfit !== 'hold')
-    oneOf(path, 'resume.onMisfit', resume.onMisfit, ['suspend', 'fresh']);
+  if (resume.onMisfit !== 'hold') oneOf(path, 'resume.onMisfit', resume.onMisfit, ON_MISFIT);
 
   checkDurability(path, durability, placement === 'thread');
   if (version !== undefined && typeof version !== 'string')
@@ -293,7 +322,7 @@ function checkLifecycle(path: string, spec: AnyChildSpec): void {
   const { shutdown } = spec;
   if (typeof shutdown === 'number')
     checkNumber(path, 'shutdown', shutdown, 0, "milliseconds ≥ 0, 'brutal_kill' or 'infinity'");
-  else oneOf(path, 'shutdown', shutdown, ['brutal_kill', 'infinity']);
+  else oneOf(path, 'shutdown', shutdown, SHUTDOWNS);
   if (spec.significant && restartOf(spec) === 'permanent')
     throw invalid(path, 'significant', true, 'false if restart is permanent');
 }
@@ -339,9 +368,8 @@ export function checkPlacement(
   path: string,
   { placement, logic, input, systemId }: ChildSpec,
 ): void {
+  oneOf(path, 'placement', placement, PLACEMENTS);
   const isInThread = placement === 'thread';
-  if (!isInThread && placement !== undefined && placement !== 'local')
-    throw invalid(path, 'placement', placement, 'one of local, thread');
   if (!isThreadLogic(logic)) {
     if (isInThread) throw inlineLogic(path);
     return;

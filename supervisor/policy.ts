@@ -15,7 +15,13 @@ import type { Supervisor } from './supervisor.ts';
 export type Removal = 'removed' | 'deleted' | 'not_started';
 export type ChildChange = 'ready' | 'finished' | 'stopped' | Removal;
 
-/** A hook that returns false or undefined leaves its step to plain supervision. */
+/** With `taken_over`, the policy deals with the child, and the supervisor does not restart it. */
+export type RestartTerms = { readonly minDelayMs: number } | 'taken_over';
+export type Admission = 'admit' | 'refuse' | 'default';
+/** With `later`, the policy stops the child. Only `default` sends the stop command. */
+export type StopTiming = 'now' | 'later' | 'default';
+
+/** A hook that returns false, undefined or `default` leaves its step to plain supervision. */
 export interface Policy {
   /** Adds the children of an earlier run to a starting supervisor, and returns those to start. */
   restore(supervisor: Supervisor): readonly Child[];
@@ -27,17 +33,15 @@ export interface Policy {
   launch(child: Child): Cell | undefined;
   /** Returns true if it has handled the failure. */
   startFailed(child: Child, reason: ExitReason, cause: unknown): boolean;
-  /** Replaces the stop command. With true, the policy stops the child. With false, it stops now. */
-  stopsLater(child: Child, cell: Cell): boolean | undefined;
+  beforeStop(child: Child, cell: Cell): StopTiming;
   /** Called when an actor finishes. Returns true if the policy will call `childExited` later. */
   defersExit(child: Child, cell: Cell, reason: ExitReason): boolean;
   exited(child: Child, reason: ExitReason): void;
   /** Whether the child restarts regardless of its restart type. */
   forcesRestart(child: Child, reason: ExitReason): boolean;
-  /** Returns the minimum delay in milliseconds, or `Infinity` if the policy takes the child over. */
-  beforeRestart(child: Child, reason: ExitReason): number;
+  beforeRestart(child: Child, reason: ExitReason): RestartTerms;
   /** Decides in place of the supervisor's intensity limit. */
-  admitRestart(child: Child, reason: ExitReason): boolean | undefined;
+  admitRestart(child: Child, reason: ExitReason): Admission;
   childChanged(child: Child, change: ChildChange): void;
   flagsChanged(supervisor: Supervisor): void;
   /** Called for an event that the child will not handle. Returns true if the policy resends it. */

@@ -119,6 +119,14 @@ interface Sequence {
   isBusy: boolean;
 }
 
+/** The siblings that each strategy restarts together with a child. */
+const RESTARTED_SIBLINGS: Record<Strategy, 'none' | 'later' | 'all'> = {
+  one_for_one: 'none',
+  one_for_all: 'all',
+  rest_for_one: 'later',
+  simple_one_for_one: 'none',
+};
+
 /** The number of steps a sequence takes before it yields to other work. */
 const SEQUENCE_BATCH = 64;
 
@@ -195,7 +203,7 @@ export class Supervisor {
   }
 
   get isGroup(): boolean {
-    return this.strategy === 'one_for_all' || this.strategy === 'rest_for_one';
+    return RESTARTED_SIBLINGS[this.strategy] !== 'none';
   }
 
   /** Whether the supervisor is a pool, whose children all start from one template. */
@@ -368,10 +376,11 @@ export class Supervisor {
 
   /** Restarts a child, after its backoff if it has one. */
   #restart(child: Child, reason: ExitReason): void {
-    const delayMinMs = this.scope.policy?.beforeRestart(child, reason) ?? 0;
-    if (delayMinMs === Infinity) return;
+    const terms = this.scope.policy?.beforeRestart(child, reason);
+    if (terms === 'taken_over') return;
+
     child.setStatus('restarting');
-    const delayMs = Math.max(this.#backoffMs(child), delayMinMs);
+    const delayMs = Math.max(this.#backoffMs(child), terms?.minDelayMs ?? 0);
     if (delayMs > 0)
       this.scope.reports.report(child, 'backoff', () => ({
         delayMs,
@@ -400,8 +409,9 @@ export class Supervisor {
   /** Counts a restart. Over the limit, the supervisor gives up and escalates. */
   #admit(child: Child, reason: ExitReason): boolean {
     const { intensity, periodMs, scope } = this;
-    const isAdmitted = scope.policy?.admitRestart(child, reason);
-    if (isAdmitted !== undefined) return isAdmitted;
+    const admission = scope.policy?.admitRestart(child, reason) ?? 'default';
+    if (admission !== 'default') return admission === 'admit';
+
     if (this.#window.admit(scope.clock.monotonicNow())) return true;
     scope.reports.report(this, 'intensity', () => ({ intensity, periodMs, child: child.path }));
     this.shutdown({ type: 'shutdown', cause: intensityReached(child, reason) });
@@ -460,7 +470,7 @@ export class Supervisor {
 
   #isInGroup({ order }: Child): boolean {
     if (!this.#groupFrom) return false;
-    return this.strategy === 'one_for_all' || order >= this.#groupFrom.order;
+    return RESTARTED_SIBLINGS[this.strategy] === 'all' || order >= this.#groupFrom.order;
   }
 
   /** Cancels the group restart without changing its members. */
@@ -685,8 +695,14 @@ export class Supervisor {
 
 /** Whether a child that exited on its own should be restarted. */
 export function isRestarted(restart: RestartType, reason: ExitReason): boolean {
-  if (restart === 'permanent') return true;
-  return restart === 'transient' && isAbnormal(reason);
+  switch (restart) {
+    case 'permanent':
+      return true;
+    case 'transient':
+      return isAbnormal(reason);
+    case 'temporary':
+      return false;
+  }
 }
 
 export { backoffDelayMs };

@@ -158,9 +158,14 @@ const onRestartOf = ({ mailbox, spec }: Child): MailboxOnRestart => {
 
 /** Keeps, drops or refuses an event for the next incarnation, as `mailbox.onRestart` says. */
 function applyOnRestart(child: Child, event: EventObject): boolean {
-  const onRestart = onRestartOf(child);
-  if (onRestart === 'dead_letter') return refuse(child, event, 'unhandled');
-  return onRestart === 'drop' ? drop(child, event) : enqueue(child, event);
+  switch (onRestartOf(child)) {
+    case 'keep':
+      return enqueue(child, event);
+    case 'drop':
+      return drop(child, event);
+    case 'dead_letter':
+      return refuse(child, event, 'unhandled');
+  }
 }
 
 function enqueue(child: Child, event: EventObject): boolean {

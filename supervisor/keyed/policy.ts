@@ -5,6 +5,7 @@ import { isStateIncompatible } from '../durable/errors.ts';
 import { DurablePolicy } from '../durable/policy.ts';
 import { hasRunningPromise } from '../durable/xstate-durable.ts';
 import type { ExitReason } from '../exit-reason.ts';
+import type { RestartTerms, StopTiming } from '../policy.ts';
 
 export class KeyedPolicy extends DurablePolicy {
   override startFailed(child: Child, reason: ExitReason, cause: unknown): boolean {
@@ -15,14 +16,15 @@ export class KeyedPolicy extends DurablePolicy {
   }
 
   /** The actor continues elsewhere. Its owner stops it once its promises have settled. */
-  override stopsLater(child: Child, cell: Cell): boolean | undefined {
-    return child.supervisor.spec.keyed ? hasRunningPromise(cell) : undefined;
+  override beforeStop(child: Child, cell: Cell): StopTiming {
+    if (!child.supervisor.spec.keyed) return 'default';
+    return hasRunningPromise(cell) ? 'later' : 'now';
   }
 
   /** Crashes of keyed actors do not count towards the intensity. */
-  override beforeRestart(child: Child, reason: ExitReason): number {
+  override beforeRestart(child: Child, reason: ExitReason): RestartTerms {
     if (!child.supervisor.spec.keyed) return super.beforeRestart(child, reason);
     child.supervisor.retire(child);
-    return Infinity;
+    return 'taken_over';
   }
 }
