@@ -15,13 +15,23 @@ export const isWithin = (path: string, above: string): boolean =>
 
 export const rootOf = (path: string): string => path.split('/', 1)[0] as string;
 
+const fixedChildSpecs = (spec: AnyChildSpec): readonly AnyChildSpec[] =>
+  isSupervisorSpec(spec) && spec.strategy !== 'simple_one_for_one' ? (spec.children ?? []) : [];
+
 /** Lists a spec and its descendants that have a fixed path, parents first. */
 export function fixedChildren(spec: AnyChildSpec, path = spec.id): [string, AnyChildSpec][] {
-  const children =
-    isSupervisorSpec(spec) && spec.strategy !== 'simple_one_for_one' && spec.children;
-  const below = (children || []).flatMap((child) => fixedChildren(child, `${path}/${child.id}`));
-  return [[path, spec], ...below];
+  const listed: [string, AnyChildSpec][] = [];
+  const add = (child: AnyChildSpec, childPath: string): void => {
+    listed.push([childPath, child]);
+    for (const below of fixedChildSpecs(child)) add(below, `${childPath}/${below.id}`);
+  };
+  add(spec, path);
+  return listed;
 }
+
+/** Whether any of `fixedChildren` has moved. Most trees have no move, and need not build that list. */
+export const hasMoves = (spec: AnyChildSpec): boolean =>
+  spec.formerPath !== undefined || (isSupervisorSpec(spec) && fixedChildSpecs(spec).some(hasMoves));
 
 export class FormerPaths {
   readonly moves: readonly Move[];
@@ -34,6 +44,7 @@ export class FormerPaths {
   }
 
   static in(spec: AnyChildSpec): FormerPaths {
+    if (!hasMoves(spec)) return new FormerPaths();
     return new FormerPaths(
       fixedChildren(spec).flatMap(([path, { formerPath }]) =>
         formerPath === undefined ? [] : { path, formerPath },
@@ -51,6 +62,8 @@ export class FormerPaths {
 
   /** The longest match applies. Reply addresses, which contain `//`, are not translated. */
   #translate(path: string, from: keyof Move, to: keyof Move): string {
+    if (this.moves.length === 0) return path;
+
     let match: Move | undefined;
     for (const move of this.moves)
       if (isWithin(path, move[from]) && move[from].length > (match?.[from].length ?? 0))

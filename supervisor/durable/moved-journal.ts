@@ -1,7 +1,7 @@
 /** Lets a tree with `formerPath` use its own paths, while the journal keeps the former ones. */
 import { isSupervisorSpec, type AnyChildSpec } from '../child-spec.ts';
 import { invalidSpec } from '../errors.ts';
-import { FormerPaths, fixedChildren, isWithin, rootOf } from '../former-paths.ts';
+import { FormerPaths, fixedChildren, hasMoves, isWithin, rootOf } from '../former-paths.ts';
 import type { JournalWrite } from './journal.ts';
 import type { LoggingJournal } from './step-log.ts';
 
@@ -10,6 +10,8 @@ export const NOTE = /^([^/]+)\/\/(\w+)\/(.*)$/s;
 
 /** Checks that each stored name belongs to one path. Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
 export function checkFormerPaths(root: AnyChildSpec): void {
+  if (!hasMoves(root)) return;
+
   const children = fixedChildren(root);
   for (const [path, spec] of children) {
     const { formerPath } = spec;

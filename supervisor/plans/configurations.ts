@@ -88,7 +88,12 @@ export class Configurations {
   #find(_nodes: readonly StateNode[], value: unknown): Configuration {
     const key = _nodes.map(({ order }) => order).join();
     let configuration = this.#byKey.get(key);
-    if (configuration) return configuration;
+    if (configuration) {
+      // An actor that XState started or restored keeps its own array until its state changes.
+      this.#byNodes.set(_nodes, configuration);
+      return configuration;
+    }
+
     const tags = new Set(_nodes.flatMap((node) => node.tags));
     const eventless = _nodes
       .filter(({ type }) => type === 'atomic' || type === 'final')
