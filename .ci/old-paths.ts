@@ -22,7 +22,10 @@ export const MOVED_WORKERS: Moves = {
   ...MOVED_ACTOR_THREAD,
 };
 
-/** What release 0.4.0 imports on first use. A bundled release has these in its chunks instead. */
+/**
+ * What release 0.4.0 imports on first use. A bundled release has these in its chunks instead. The keyed stores are not
+ * listed: they load when a tree starts, and do not work with the supervisor of another release.
+ */
 export const MOVED_IMPORTS: Moves = {
   'charts/layout/layout': 'library/charts/layout/layout',
   'inspector/feed/feed': 'dashboard/feed/feed',
@@ -30,10 +33,6 @@ export const MOVED_IMPORTS: Moves = {
   'inspector/inspector': 'library/inspector/inspector',
   'inspector/server/sessions': 'library/inspector/server/sessions',
   'inspector/stepper/stepper': 'library/inspector/stepper/stepper',
-  'system/keyed-store/keyed-tree': 'library/storage/keyed/keyed-tree',
-  'system/keyed-store/release-check': 'library/storage/keyed/release-check',
-  'system/keyed-store/store.postgres': 'library/storage/postgres/store.postgres',
-  'system/keyed-store/store.sqlite': 'library/storage/sqlite/store.sqlite',
 };
 
 export const builtPath = (module: string): string => `runtime/${module}.js`;

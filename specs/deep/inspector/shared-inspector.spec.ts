@@ -1,7 +1,7 @@
 /** Several trees of one process on one page. */
 import { describe, expect, it, vi } from 'vitest';
 import { modelTests } from '../../../runtime/library/testing/index.ts';
-import { startInspector, startTree } from '../../../runtime/index.ts';
+import { startInspector, startMesh, startTree } from '../../../runtime/index.ts';
 import { FOLLOW_KEY_HEADER } from '../../../runtime/library/inspector/ui/session-protocols.ts';
 import { doorMachine, is, plainPage, viewer } from '../../support/inspector/inspector-world.ts';
 import { bearer, redeem, sessionOf } from '../../support/inspector/session.ts';
@@ -82,6 +82,22 @@ describe('the inspected trees of a process', () => {
       headers: bearer(session),
     });
     expect(response.status).toBe(401);
+  });
+
+  it('get the dashboard when a mesh joins the page that a plain tree opened', async () => {
+    await using ui = await plainPage();
+    using home = scratch();
+    await using stack = new AsyncDisposableStack();
+    const inspect = { pageDir: ui.folder };
+    const tree = await start(stack, { inspect });
+    const get = await getter(tree.inspector.url);
+    expect(await get('/api/workloads')).toMatchObject({ available: false });
+
+    await using mesh = await startMesh({ home: home.path, port: 0, inspect });
+    expect(mesh.inspector.port).toBe(tree.inspector.port);
+    await eventually(async () => {
+      expect(await get('/api/workloads')).toMatchObject({ available: true, apps: [] });
+    });
   });
 
   it('follow a restart only to a page with the same rights', async () => {

@@ -15,6 +15,8 @@ describe('releaseFiles', () => {
           'lib/package.json',
           'lib/runtime/cli/main.ts',
           'lib/runtime/library/inspector/dist/index.html',
+          'lib/runtime/library/inspector/ui/session-protocols.ts',
+          'lib/runtime/dashboard/dist/index.html',
           'lib/node_modules/xstate/package.json',
         ]),
       );
