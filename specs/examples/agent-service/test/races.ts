@@ -31,7 +31,8 @@ const scenario = (user: string, isApproved: boolean, refundsMax: number): Option
     },
     callTool: {
       pays: (shop, _input, _send, { key }) => {
-        shop.refunds.add(key);
+        // A promise that `calls` does not name has no lasting key, so each attempt would pay.
+        shop.refunds.add(key || String(shop.refunds.size));
         return 'Refunded.';
       },
     },
