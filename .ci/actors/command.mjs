@@ -11,7 +11,9 @@ registerHooks({
   load(url, context, next) {
     const loaded = next(url, context);
     const isOurs = SOURCES.some((folder) => url.startsWith(folder));
-    return isOurs ? { ...loaded, source: withOwnCommand(String(loaded.source)) } : loaded;
+    return isOurs
+      ? { ...loaded, source: withOwnCommand(Buffer.from(loaded.source).toString()) }
+      : loaded;
   },
 });
 await import('../../runtime/library/commands/main.ts');

@@ -63,7 +63,7 @@ export interface Finding {
   readonly isAccepted: boolean;
 }
 
-export type Acceptable = 'ends' | 'begins' | 'shifts';
+type Acceptable = 'ends' | 'begins' | 'shifts';
 
 export interface CheckReleaseOptions {
   /** The `resume.migrate` of the new release. */
