@@ -2,7 +2,7 @@ import { writeFile, readFile } from 'node:fs/promises';
 import { extname } from 'node:path';
 import type { AnyStateMachine } from 'xstate';
 import { chartOf, type Chart } from '../../charts/chart.ts';
-import type { Finding, Migrate } from '../../testing/releases/check-release.ts';
+import type { Acceptable, Finding, Migrate } from '../../testing/releases/check-release.ts';
 import { chartError } from '../../charts/errors.ts';
 import { postgresJournal } from '../../storage/postgres/postgres-journal.ts';
 import type { Run, Invocation } from '../command.ts';
@@ -155,7 +155,7 @@ async function journalToCheck(options: Invocation['options'], cleanup: Cleanup) 
   return isControlledByOtherUser(journal) ? copyJournal(journal, cleanup) : journal;
 }
 
-type Accepted = Exclude<Finding['type'], 'held'>;
+type Accepted = Acceptable | 'stranded';
 
 const ACCEPTABLE: Readonly<Record<Accepted, true>> = {
   ends: true,

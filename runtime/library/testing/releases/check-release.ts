@@ -63,7 +63,7 @@ export interface Finding {
   readonly isAccepted: boolean;
 }
 
-type Acceptable = 'ends' | 'begins' | 'shifts';
+export type Acceptable = 'ends' | 'begins' | 'shifts';
 
 export interface CheckReleaseOptions {
   /** The `resume.migrate` of the new release. */
