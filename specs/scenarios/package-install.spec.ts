@@ -190,7 +190,6 @@ describe('a fresh clone', registry, () => {
     const [first, second] = blocksOf(readme).filter(({ options }) =>
       options.norun?.includes('package-install'),
     );
-    // agent-service.spec.ts runs the example application.
     expect(first.text.match(/^npm (run )?\w+/gm)).toEqual([
       'npm run example',
       'npm start',
@@ -216,6 +215,10 @@ describe('a fresh clone', registry, () => {
     expect((await fetch(/http:\S+/.exec(inspector)[0])).status).toBe(200);
     expect(restart).toContain('succeeded');
     expect(curl).toContain('2.0.0');
+
+    const port = await freePort();
+    await shell.start(`env PORT=${port} npm run example`, /inspector +http:/);
+    expect(await (await fetch(`http://127.0.0.1:${port}/`)).text()).toContain('Order Desk');
     expect((await shell.run('git status --porcelain')).output).toBe('');
   });
 
