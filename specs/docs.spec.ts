@@ -53,7 +53,7 @@ function faultOf(block: Block): string | undefined {
   }
   if (language === 'js' && path === undefined && !block.options['norun'])
     return 'js names no file for the reader to make';
-  if (language !== 'ts') return undefined;
+  if (language !== 'ts' || (path === undefined && block.options['norun'])) return undefined;
   if (!path?.startsWith('specs/examples/')) return 'ts names no file below specs/examples/';
   if (!existsSync(join(root, path))) return `${path} does not exist`;
   return read(path).trim() === text.trim() ? undefined : `differs from ${path}`;
