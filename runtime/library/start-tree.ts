@@ -17,8 +17,7 @@ import { START_FIELDS, isObserver, warnIfDurable, type StartTreeOptions } from '
 import { systemClock } from '../system/clock.system.ts';
 import { databaseOf, openJournal } from './storage/journal/journal.sqlite.ts';
 import { announceFile, refuseIfUnkept, warnIfTemporary } from './storage/keyed/announce.ts';
-import { storageType } from './storage/location.ts';
-import { postgresJournal } from './storage/postgres/postgres-journal.ts';
+import { postgresJournal, storageType } from './storage/postgres/postgres-journal.ts';
 import { stayAliveUntil, stopAtSignals } from './process-lifetime.ts';
 import { processLogger, withFallback } from '../system/process-logger.ts';
 import { startSystemTree } from './system-tree.ts';

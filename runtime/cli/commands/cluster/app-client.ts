@@ -1,7 +1,7 @@
 /** Sends the calls of `mesh cluster` and `mesh journal` to the mesh, which opens the journal of `--app`. */
 import type { AppCall } from '../../../library/commands/command.ts';
 import { text } from '../../../library/commands/option-values.ts';
-import { storageType } from '../../../library/storage/location.ts';
+import { storageType } from '../../../library/storage/postgres/postgres-journal.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';

@@ -8,14 +8,17 @@ import type { ClusterStore } from '../../../../supervisor/keyed/store.ts';
 import type { Journal } from '../../../../supervisor/index.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import { requestClient, type ClusterClient } from '../../storage/keyed/file-requests.ts';
-import { postgresJournal, type PostgresJournal } from '../../storage/postgres/postgres-journal.ts';
+import {
+  postgresJournal,
+  storageType,
+  type PostgresJournal,
+} from '../../storage/postgres/postgres-journal.ts';
 import { openPostgresStore } from '../../storage/postgres/store.postgres.ts';
 import { openSqliteStore } from '../../storage/sqlite/store.sqlite.ts';
 import { actAsOwner } from '../journal/act-as-owner.ts';
 import type { Invocation } from '../command.ts';
 import { commandError } from '../errors.ts';
 import { withJournalFile, type Access } from '../journal/journal-file.ts';
-import { storageType } from '../../storage/location.ts';
 
 const CONNECTION_STRING = /^(?:jdbc:)?postgres(?:ql)?:|^[^/]*\bpassword\s*=/i;
 

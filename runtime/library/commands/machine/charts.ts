@@ -4,13 +4,12 @@ import type { AnyStateMachine } from 'xstate';
 import { chartOf, type Chart } from '../../charts/chart.ts';
 import type { Acceptable, Finding, Migrate } from '../../testing/releases/check-release.ts';
 import { chartError } from '../../charts/errors.ts';
-import { postgresJournal } from '../../storage/postgres/postgres-journal.ts';
+import { postgresJournal, storageType } from '../../storage/postgres/postgres-journal.ts';
 import type { Run, Invocation } from '../command.ts';
 import { commandError } from '../errors.ts';
 import { text } from '../option-values.ts';
 import { table } from '../output/table.ts';
 import { loadMachine, looksLikePath, modelOf, moduleOf } from './modules.ts';
-import { storageType } from '../../storage/location.ts';
 import { Cleanup } from '../journal/cleanup.ts';
 
 type Format = 'json' | 'mermaid' | 'svg';

@@ -8,11 +8,14 @@ import { once } from '../../../../supervisor/keyed/loop.ts';
 import { journalError } from '../../../../supervisor/index.ts';
 import { isHead } from '../../../../supervisor/durable/parts.ts';
 import { isTable, joinParts, partRows } from '../journal/stored-parts.ts';
-import { storageType } from '../location.ts';
 import { wholeRecord } from './checksum.ts';
 import { connectTo } from '../postgres/connections.postgres.ts';
 import { recordReader } from '../postgres/parts.postgres.ts';
-import { postgresJournal, type PostgresJournal } from '../postgres/postgres-journal.ts';
+import {
+  postgresJournal,
+  storageType,
+  type PostgresJournal,
+} from '../postgres/postgres-journal.ts';
 
 export interface StoredRecord {
   readonly path: string;
