@@ -20,18 +20,20 @@ import { Run, operationOf, snapshotAfter, type Operation } from './operations.ts
 
 const NO_TRANSITIONS: readonly Transition[] = [];
 
+/** Each event creates one. Its fields use `declare`, because V8 would otherwise write each of them twice. */
 export class Macrostep {
-  snapshot: MachineSnapshot;
-  readonly #configurations: Configurations;
-  readonly #scope: Scope;
-  #configuration: Configuration;
-  #raised: EventObject[] | undefined = undefined;
+  declare snapshot: MachineSnapshot;
+  declare private readonly configurations: Configurations;
+  declare private readonly scope: Scope;
+  declare private configuration: Configuration;
+  declare private raised: EventObject[] | undefined;
 
   constructor(configurations: Configurations, snapshot: MachineSnapshot, scope: Scope) {
     this.snapshot = snapshot;
-    this.#configurations = configurations;
-    this.#scope = scope;
-    this.#configuration = configurations.at(snapshot._nodes, snapshot.value);
+    this.configurations = configurations;
+    this.scope = scope;
+    this.raised = undefined;
+    this.configuration = configurations.at(snapshot._nodes, snapshot.value);
   }
 
   handle(event: EventObject): MachineSnapshot {
@@ -51,13 +53,13 @@ export class Macrostep {
     while (this.snapshot.status === 'active') {
       const before = this.snapshot;
       let transitions: readonly Transition[] | undefined =
-        hasChanged && this.#configuration.eventless.length > 0
+        hasChanged && this.configuration.eventless.length > 0
           ? this.#takeEventless(event)
           : undefined;
       hasChanged = transitions === undefined || this.snapshot !== before;
       if (transitions === undefined) {
-        if (this.#raised === undefined || this.#raised.length === 0) return before;
-        event = this.#raised.shift() as EventObject;
+        if (this.raised === undefined || this.raised.length === 0) return before;
+        event = this.raised.shift() as EventObject;
         transitions = this.#takeEvent(event);
       }
       this.#report(event, transitions);
@@ -71,22 +73,22 @@ export class Macrostep {
     const before = this.snapshot;
     let after = before;
     if (operations.length > 0) {
-      const run = new Run(before, event, this.#scope, this.#raised);
+      const run = new Run(before, event, this.scope, this.raised);
       for (let at = 0; at < operations.length; at++) run.perform(operations[at] as Operation);
       after = run.end(target);
-      this.#raised = run.raised;
+      this.raised = run.raised;
     } else if (target !== undefined)
       after = snapshotAfter(before, before.context, before.children, target);
     this.snapshot =
       history === undefined
         ? after
         : { ...after, historyValue: { ...before.historyValue, ...history } };
-    if (target !== undefined) this.#configuration = target;
+    if (target !== undefined) this.configuration = target;
   }
 
   #takeEvent(event: EventObject): readonly Transition[] {
     const { snapshot } = this;
-    const options = this.#configurations.optionsOf(this.#configuration, event.type);
+    const options = this.configurations.optionsOf(this.configuration, event.type);
     if (options === null) {
       const transitions = snapshot.machine.getTransitionData(snapshot, event);
       if (transitions.length > 0) this.follow(this.#planOf(transitions), event);
@@ -110,7 +112,7 @@ export class Macrostep {
   /** Returns undefined if no eventless transition is enabled. */
   #takeEventless(event: EventObject): readonly Transition[] | undefined {
     let enabled: Transition[] | undefined;
-    for (const candidates of this.#configuration.eventless)
+    for (const candidates of this.configuration.eventless)
       for (const { guard, transition } of candidates) {
         if (guard && !passes(guard, this.snapshot, event)) continue;
         if (!enabled?.includes(transition)) (enabled ??= []).push(transition);
@@ -123,7 +125,7 @@ export class Macrostep {
   }
 
   #planOf(transitions: readonly Transition[]): Plan {
-    return this.#configurations.planOf(this.#configuration, this.snapshot, transitions);
+    return this.configurations.planOf(this.configuration, this.snapshot, transitions);
   }
 
   #end(event: EventObject, status: string, failure?: { error?: unknown }): MachineSnapshot {
@@ -136,14 +138,14 @@ export class Macrostep {
   /** Returns the snapshot without its children. */
   #stopChildren(event: EventObject): MachineSnapshot {
     const { machine, children } = this.snapshot;
-    const run = new Run(this.snapshot, event, this.#scope, undefined);
+    const run = new Run(this.snapshot, event, this.scope, undefined);
     for (const child of Object.values(children))
       run.perform(operationOf(machine, stopChild(child as never) as never, undefined));
     return run.end(undefined);
   }
 
   #report(event: EventObject, transitions: readonly Transition[]): void {
-    const { system, self } = this.#scope;
+    const { system, self } = this.scope;
     if (system._isInspected === false) return;
     system._sendInspectionEvent({
       type: '@xstate.microstep',

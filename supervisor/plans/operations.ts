@@ -83,17 +83,18 @@ export const isXstateOwn = (type: string): boolean =>
 
 /** The mutable state of one microstep. */
 export class Run {
-  context: Context;
-  children: Readonly<Record<string, unknown>>;
+  // The fields use `declare` for the same reason as in `Macrostep`.
+  declare context: Context;
+  declare children: Readonly<Record<string, unknown>>;
   /** Events raised without a delay, which are processed next. */
-  raised: EventObject[] | undefined;
+  declare raised: EventObject[] | undefined;
   /** Read by built-in actions. */
-  deferredActorIds: readonly string[] | undefined = undefined;
+  declare deferredActorIds: readonly string[] | undefined;
   /** Completes the sends to actors that the current state has yet to invoke. */
-  #retries: ((snapshot: MachineSnapshot) => void)[] | undefined = undefined;
-  #before: MachineSnapshot;
-  readonly #event: EventObject;
-  readonly #scope: Scope;
+  declare private retries: ((snapshot: MachineSnapshot) => void)[] | undefined;
+  declare private before: MachineSnapshot;
+  declare private readonly event: EventObject;
+  declare private readonly scope: Scope;
 
   constructor(
     before: MachineSnapshot,
@@ -104,9 +105,11 @@ export class Run {
     this.context = before.context;
     this.children = before.children;
     this.raised = raised;
-    this.#before = before;
-    this.#event = event;
-    this.#scope = scope;
+    this.deferredActorIds = undefined;
+    this.retries = undefined;
+    this.before = before;
+    this.event = event;
+    this.scope = scope;
   }
 
   /** The queue to which built-in actions add raised events. */
@@ -116,33 +119,33 @@ export class Run {
 
   /** Returns the resulting snapshot. It is the original one if nothing has changed. */
   end(target: Pick<MachineSnapshot, '_nodes' | 'value' | 'tags'> | undefined): MachineSnapshot {
-    if (this.#retries !== undefined) this.#retry();
+    if (this.retries !== undefined) this.#retry();
     return target === undefined
       ? this.#between()
-      : snapshotAfter(this.#before, this.context, this.children, target);
+      : snapshotAfter(this.before, this.context, this.children, target);
   }
 
   #retry(): void {
-    for (const retry of this.#retries ?? []) retry(this.#between());
-    this.#retries = undefined;
+    for (const retry of this.retries ?? []) retry(this.#between());
+    this.retries = undefined;
   }
 
   perform(operation: Operation): void {
     const { kind, implementation, params: given } = operation;
-    const scope = this.#scope;
+    const scope = this.scope;
     if (operation.invoked !== this.deferredActorIds) {
       this.#retry();
       this.deferredActorIds = operation.invoked;
     }
     const info: ActionInfo = {
       context: this.context,
-      event: this.#event,
+      event: this.event,
       self: scope.self,
       system: scope.system,
     };
     const params =
       typeof given === 'function'
-        ? (given as Callable)({ context: this.context, event: this.#event })
+        ? (given as Callable)({ context: this.context, event: this.event })
         : given;
     if (kind === 'assign') this.#assign(operation, params);
     else if (kind === 'custom')
@@ -158,20 +161,20 @@ export class Run {
   #complete({ kind, type, implementation }: Operation): void {
     const outputOf = (output: unknown, event: EventObject): unknown =>
       typeof output === 'function'
-        ? (output as Callable)({ context: this.context, event, self: this.#scope.self })
+        ? (output as Callable)({ context: this.context, event, self: this.scope.self })
         : output;
-    const doneEvent = () => ({ type, output: outputOf(implementation, this.#event) });
-    const { root } = this.#before.machine;
+    const doneEvent = () => ({ type, output: outputOf(implementation, this.event) });
+    const { root } = this.before.machine;
     if (kind === 'complete') this.internalQueue.push(doneEvent());
     else {
       const output = root.output === undefined ? undefined : outputOf(root.output, doneEvent());
-      this.#before = { ...this.#before, status: 'done', output };
+      this.before = { ...this.before, status: 'done', output };
     }
   }
 
   /** A fast path for `sendTo` with an actor ref. XState resolves all other cases. */
   #send(action: BuiltinAction, info: ActionInfo, given: unknown): void {
-    const { self, system, defer } = this.#scope;
+    const { self, system, defer } = this.scope;
     const { event, to } = action;
     const sent = (typeof event === 'function' ? event(info, given) : event) as EventObject;
     const target = typeof to === 'function' ? (to as Callable)(info, given) : to;
@@ -181,16 +184,16 @@ export class Run {
   }
 
   #resolve(action: BuiltinAction, info: ActionInfo, given: unknown): void {
-    const scope = this.#scope;
+    const scope = this.scope;
     const before = this.#between();
     const [after, params, actions] = action.resolve(scope, before, info, given, action, this);
     if (after !== before) {
-      this.#before = after;
+      this.before = after;
       this.children = after.children;
     }
     const { retryResolve } = action;
     if (retryResolve && this.deferredActorIds)
-      (this.#retries ??= []).push((snapshot) => retryResolve(scope, snapshot, params));
+      (this.retries ??= []).push((snapshot) => retryResolve(scope, snapshot, params));
     this.#execute(action, info, params);
     if (actions)
       for (const one of actions)
@@ -201,16 +204,16 @@ export class Run {
     const resolved =
       action.type === 'xstate.stopChild'
         ? stopped(this.children, action, info, given)
-        : spawned(this.#before.machine, this.children, action, info);
+        : spawned(this.before.machine, this.children, action, info);
     if (!resolved) return this.#resolve(action, info, given);
     // XState makes a new snapshot even if there was no such child.
-    if (resolved[0] === this.children) this.#before = { ...this.#before };
+    if (resolved[0] === this.children) this.before = { ...this.before };
     this.children = resolved[0];
     this.#execute(action, info, resolved[1]);
   }
 
   #execute({ execute, type }: BuiltinAction, info: ActionInfo, params: unknown): void {
-    const scope = this.#scope;
+    const scope = this.scope;
     if (!execute) return;
     if (scope.self.isQuiet) execute(scope, params);
     else scope.actionExecutor({ type, info, params, exec: execute.bind(null, scope, params) });
@@ -218,9 +221,9 @@ export class Run {
 
   /** Returns the snapshot between actions: the old state, with the assignments made so far. */
   #between(): MachineSnapshot {
-    const { context, children } = this.#before;
-    if (this.context === context && this.children === children) return this.#before;
-    return snapshotAfter(this.#before, this.context, this.children, this.#before);
+    const { context, children } = this.before;
+    if (this.context === context && this.children === children) return this.before;
+    return snapshotAfter(this.before, this.context, this.children, this.before);
   }
 
   #assign({ implementation, keys }: Operation, params: unknown): void {
@@ -228,11 +231,11 @@ export class Run {
     const { context } = this;
     const args = {
       context,
-      event: this.#event,
+      event: this.event,
       spawn: (src: unknown, options: unknown) =>
         this.#spawn(context, implementation as BuiltinAction, src, options),
-      self: this.#scope.self,
-      system: this.#scope.system,
+      self: this.scope.self,
+      system: this.scope.system,
     };
     let update: Record<string, unknown> = {};
     if (keys === undefined)
@@ -256,9 +259,9 @@ export class Run {
         return {};
       },
     } as unknown as BuiltinAction;
-    const snapshot = snapshotAfter(this.#before, context, this.children, this.#before);
-    const info = { context, event: this.#event, self: undefined, system: undefined };
-    const [next] = assign.resolve(this.#scope, snapshot, info, undefined, spawning, this);
+    const snapshot = snapshotAfter(this.before, context, this.children, this.before);
+    const info = { context, event: this.event, self: undefined, system: undefined };
+    const [next] = assign.resolve(this.scope, snapshot, info, undefined, spawning, this);
     this.children = next.children;
     return actor;
   }

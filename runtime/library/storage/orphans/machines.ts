@@ -1,5 +1,5 @@
 /** Runs the release check for the durable actors that are not keyed. */
-import { isSupervisorSpec, resumeOf } from '../../../../supervisor/child-spec.ts';
+import { isSupervisorSpec, resumeOf, type ChildSpec } from '../../../../supervisor/child-spec.ts';
 import { isLenient } from '../../../../supervisor/durable/resume-options.ts';
 import type { Journal } from '../../../../supervisor/index.ts';
 import { releaseIdentity } from '../../../../supervisor/keyed/kind.ts';
@@ -58,6 +58,9 @@ export async function checkMachines(
 }
 
 function* candidatesIn({ specs, fixed, formerPaths }: Places): Generator<[string, Candidate]> {
+  // Many siblings may have the same machine and options.
+  let last: { spec: ChildSpec; identity: ReturnType<typeof releaseIdentity> } | undefined;
+
   for (const [place, spec] of specs) {
     if (isSupervisorSpec(spec) || !isMachine(spec.logic)) continue;
     const resume = resumeOf(spec);
@@ -65,7 +68,9 @@ function* candidatesIn({ specs, fixed, formerPaths }: Places): Generator<[string
     const owner = specs.get(ownerName);
     if (!resume || isLenient(resume) || (owner?.type === 'supervisor' && owner.keyed)) continue;
 
+    if (last?.spec.logic !== spec.logic || last.spec.resume !== spec.resume)
+      last = { spec, identity: releaseIdentity(spec) };
     const path = formerPaths.toCurrent(ownerName);
-    yield [place, { path, template: { ...spec, resume }, ...releaseIdentity(spec) }];
+    yield [place, { path, template: { ...spec, resume }, ...last.identity }];
   }
 }

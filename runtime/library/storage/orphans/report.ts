@@ -90,6 +90,7 @@ export function dropFilter(
   const list: unknown = drop;
   if (!Array.isArray(list) || drop.some((name) => typeof name !== 'string' || name === ''))
     throw invalidSpec(spec.id, 'the option `drop`', drop, 'an array of paths');
+  if (drop.length === 0) return () => false;
 
   const { toStored } = FormerPaths.in(spec);
   const children = new Map(fixedChildren(spec).map(([path, child]) => [toStored(path), child]));
