@@ -20,6 +20,7 @@ import {
   PERIOD_MS_DEFAULT,
   isSupervisorSpec,
   type AnyChildSpec,
+  type ChildSpec,
   type RestartType,
   type Strategy,
   type SupervisorSpec,
@@ -234,6 +235,7 @@ export class Supervisor {
   start(): void {
     this.#setStatus('starting');
     const specs = this.isSimple ? [] : (this.spec.children ?? []);
+    this.#announceSharedLogic(specs);
     const children = specs.map((spec) => this.add(spec));
     const restored = this.scope.policy?.restore(this) ?? [];
     this.#runSequence('start', children.concat(restored), () => {
@@ -241,6 +243,17 @@ export class Supervisor {
       this.#owner.ready();
       this.#runPending();
     });
+  }
+
+  /** Children with the same logic are usually generated, and so are neighbours. */
+  #announceSharedLogic(specs: readonly AnyChildSpec[]): void {
+    let announced: unknown;
+    for (let at = 1; at < specs.length; at++) {
+      const { logic } = specs[at] as ChildSpec;
+      if (!logic || logic === announced || logic !== (specs[at - 1] as ChildSpec).logic) continue;
+      this.scope.host.expectReuse(logic);
+      announced = logic;
+    }
   }
 
   /** Applies a changed spec. Restarts that were already counted still count. */

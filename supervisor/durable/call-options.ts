@@ -22,12 +22,21 @@ const LIBRARIES = {
   execute: 'Drizzle',
   unsafe: 'Postgres.js',
 };
-const SQL_METHODS = ['query', ...Object.keys(LIBRARIES)];
 
 const hasMethod = (value: unknown, name: string): boolean =>
   typeof (value as Record<string, unknown> | null | undefined)?.[name] === 'function';
 
-const runsSql = (value: unknown): boolean => SQL_METHODS.some((name) => hasMethod(value, name));
+/** It runs for every call, and a loop over the names would be several times slower. */
+function runsSql(value: unknown): boolean {
+  const client = (value ?? {}) as Record<'query' | keyof typeof LIBRARIES, unknown>;
+  return (
+    typeof client.query === 'function' ||
+    typeof client.$queryRawUnsafe === 'function' ||
+    typeof client.executeQuery === 'function' ||
+    typeof client.execute === 'function' ||
+    typeof client.unsafe === 'function'
+  );
+}
 
 const isMeantAsClient = (field: string, value: unknown): boolean =>
   runsSql(value) ||

@@ -42,7 +42,14 @@ export const XSTATE_PROVED = '5.33.4';
 
 let tested: { readonly incompatibility: string | undefined } | undefined;
 
-const PLANS: Plans = { plannedIfBusy, isOrdinaryMachine, sharedStartOf, createLeanActor, isLean };
+const PLANS: Plans = {
+  planned,
+  plannedIfBusy,
+  isOrdinaryMachine,
+  sharedStartOf,
+  createLeanActor,
+  isLean,
+};
 
 /** Returns the plans if they work with the installed XState, and otherwise logs why not. */
 export function loadPlans(logger: Logger | undefined): Plans | undefined {
