@@ -329,13 +329,15 @@ function checkLifecycle(path: string, spec: AnyChildSpec): void {
 
 /** Validates the ID of a child of the supervisor at `parent`, and returns the child's path. */
 export function checkId(id: unknown, parent: string): string {
-  const at = parent === '' ? 'the root' : `a child of ${parent}`;
-  if (typeof id !== 'string' || id === '') throw invalid(at, 'id', id, 'a non-empty string');
-  if (id.includes('/')) throw invalid(at, 'id', id, 'a string without a slash');
+  if (typeof id !== 'string' || id === '') throw invalidId(parent, id, 'a non-empty string');
+  if (id.includes('/')) throw invalidId(parent, id, 'a string without a slash');
   if (id.length > ID_CHARS_MAX)
-    throw invalid(at, 'id', id.length, `at most ${ID_CHARS_MAX} characters long`);
+    throw invalidId(parent, id.length, `at most ${ID_CHARS_MAX} characters long`);
   return parent === '' ? id : `${parent}/${id}`;
 }
+
+const invalidId = (parent: string, value: unknown, wanted: string): Error =>
+  invalid(parent === '' ? 'the root' : `a child of ${parent}`, 'id', value, wanted);
 
 function oneOf(path: string, field: string, value: unknown, allowed: readonly string[]): void {
   if (value === undefined || (typeof value === 'string' && allowed.includes(value))) return;
