@@ -1,5 +1,5 @@
 /**
- * Runs inside the namespace of `calls.bench.ts`. It starts each system on first use, plays the callers,
+ * Runs inside the namespace from `namespace.ts`. It starts each system on first use, plays the callers,
  * and answers each request of its parent with a figure. A wrong total ends the benchmark.
  */
 import { spawn } from 'node:child_process';
@@ -15,6 +15,7 @@ import { eventually } from '../../support/until.ts';
 import { secondsOf } from '../harness.ts';
 import { startRestate } from './restate.ts';
 import type { Kind, System } from './service.ts';
+import { cpuMs, programTotal, writtenKb, type Meter } from './usage.ts';
 
 export interface Request {
   readonly system: System;
@@ -99,8 +100,22 @@ async function start(system: System, kind: Kind) {
     return calls / seconds;
   }
 
+  /** Counts the service and its database, but not the caller. */
+  async function costPerCall(meter: Meter): Promise<number> {
+    const database = system === 'Restate' ? 'restate-server' : 'postgres';
+    const total = () => meter(service.pid as number) + programTotal(database, meter);
+    const before = total();
+
+    const endMs = performance.now() + ROUND_MS;
+    let calls = 0;
+    for (; performance.now() < endMs; calls++) await add(0, 1);
+    return (total() - before) / calls;
+  }
+
   await firstAnswer();
   return {
+    cpuMs: () => costPerCall(cpuMs),
+    writtenKb: () => costPerCall(writtenKb),
     manyCallers: () => callsPerSecond(64, 16),
     oneCaller: () => callsPerSecond(1, 1),
     /** Kills the service right after an answer. PostgreSQL and Restate's server keep running. */
