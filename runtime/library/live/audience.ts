@@ -19,7 +19,7 @@ const encoder = new TextEncoder();
 const HEARTBEAT = encoder.encode(':\n\n');
 
 /** One commit as one user sees it. `state` has the whole context, which `view` replaces. */
-type Shown = { readonly rev: number; readonly state: object; readonly view: unknown };
+type Shown = { readonly change: number; readonly state: object; readonly view: unknown };
 
 const stateOf = ({ state, view }: Shown): object => ({ ...state, context: view });
 
@@ -28,6 +28,8 @@ interface Host extends Viewing {
   readonly version: string | undefined;
   /** Counts a user as present until the result is called. */
   enter(user: unknown, pollMs?: number): (() => void) | undefined;
+  /** Resolves after the first call of `setSuspended`, or when the journal has failed. */
+  watchSuspension(): Promise<void>;
   onViewError(error: unknown): void;
   /** Also called when the tree stops. */
   onDeleted(): void;
@@ -59,9 +61,16 @@ export class Audience {
   #subscription: Subscription | undefined;
   #frameTimer: NodeJS.Timeout | undefined;
   #rev = -1;
+  /** Grows with each commit, suspension and resumption. */
+  #change = 0;
+  #suspensionRead: Promise<void> | undefined;
   /** The newest commit, until `#state` is computed from it. */
   #unread: AnyMachineSnapshot | undefined;
-  #state: { readonly status: string; readonly context?: unknown } = { status: 'active' };
+  #state: {
+    readonly status: string;
+    readonly context?: unknown;
+    readonly isSuspended?: true | undefined;
+  } = { status: 'active' };
   #end: 'finished' | 'interrupted' | undefined;
   /** The last frame for clients that can splice, and for those that cannot. */
   readonly #lastFrames = new Map<boolean, { from: Shown; to: Shown; bytes: Uint8Array }>();
@@ -137,6 +146,12 @@ export class Audience {
     }
   }
 
+  setSuspended(isSuspended: boolean): void {
+    if (this.#end || isSuspended === Boolean(this.#state.isSuspended)) return;
+    this.#state = { ...this.#state, isSuspended: isSuspended || undefined };
+    this.#publishSoon();
+  }
+
   /** Ends all streams. Their clients reconnect, unless the actor has finished. */
   close(isFinished = false): void {
     if (this.#end) return;
@@ -162,7 +177,9 @@ export class Audience {
         this.close(isFinished);
       },
     });
+    this.#suspensionRead ??= this.#host.watchSuspension();
     this.#saw((await this.#tree.read(this.#path)) ?? actor.getSnapshot());
+    await this.#suspensionRead;
 
     if (this.#end === 'interrupted')
       throw liveError(
@@ -188,15 +205,20 @@ export class Audience {
     if (rev <= this.#rev || this.#end) return;
     this.#rev = rev;
     this.#unread = snapshot;
+    this.#publishSoon();
+  }
+
+  #publishSoon(): void {
+    this.#change++;
     // The timer keeps the clients from delaying the commit that reported this snapshot.
     this.#frameTimer ??= setTimeout(() => this.#publish(), 0);
   }
 
   #publish(): void {
-    const rev = this.#rev;
+    const change = this.#change;
     this.#frameTimer = setTimeout(() => {
       this.#frameTimer = undefined;
-      if (this.#rev !== rev) this.#publish();
+      if (this.#change !== change) this.#publish();
     }, FRAME_MS);
     for (const watcher of this.#watchers) this.#update(watcher);
   }
@@ -204,7 +226,7 @@ export class Audience {
   /** A client that has not read its last frame is skipped, and later gets one frame for all it missed. */
   #update(watcher: Watcher): void {
     const { stream, hasUnread, sent } = watcher;
-    if (!stream || (!this.#end && (hasUnread || sent?.rev === this.#rev))) return;
+    if (!stream || (!this.#end && (hasUnread || sent?.change === this.#change))) return;
     try {
       const frame = this.#frameFor(watcher);
       if (frame) return stream.enqueue(frame);
@@ -224,10 +246,11 @@ export class Audience {
     const isLast = this.#end === 'finished' || undefined;
     const last = this.#lastFrames.get(watcher.maySplice);
     // Most views change in the same way, so most clients can share one frame.
-    const isSameStep = from && from.rev === last?.from.rev && to.rev === last.to.rev && !isLast;
+    const isSameStep =
+      from && from.change === last?.from.change && to.change === last.to.change && !isLast;
     if (isSameStep && changeAlike(last.from.view, last.to.view, from.view, to.view))
       return last.bytes;
-    const { rev } = to;
+    const rev = this.#rev;
     const frame: Frame = from
       ? { rev, changes: diff(stateOf(from), stateOf(to), watcher.maySplice), isLast }
       : { rev, state: stateOf(to), isLast };
@@ -245,6 +268,7 @@ export class Audience {
       const all = {
         ...(context === undefined ? this.#state : read),
         status,
+        isSuspended: status === 'done' ? undefined : this.#state.isSuspended,
         version: this.#host.version,
       };
       this.#state = reusing(this.#state, all) as typeof all;
@@ -252,7 +276,7 @@ export class Audience {
     }
     const { context } = this.#state;
     if (!isAllowed(this.#host, context, user)) return undefined;
-    return { rev: this.#rev, state: this.#state, view: viewFor(this.#host, context, user) };
+    return { change: this.#change, state: this.#state, view: viewFor(this.#host, context, user) };
   }
 
   #beat(): void {

@@ -34,6 +34,8 @@ export interface RemoteSnapshot<View = unknown, State = Chart> {
   /** The server's option `version`. A page whose bundle has another version should reload. */
   readonly version?: string | undefined;
   readonly status: 'active' | 'done';
+  /** Set while the actor is suspended or paused. Its events wait, and the cause stays on the server. */
+  readonly isSuspended?: true | undefined;
   /** Undefined until the first state has arrived. */
   readonly value: ChartOf<State>['value'] | undefined;
   /** The result of `view`. Undefined until the first state has arrived. */

@@ -9,6 +9,7 @@ import { liveError, type LIVE_ERRORS } from './errors.ts';
 import type * as Live from './live.types.ts';
 import { postedEvent } from './posted-event.ts';
 import { Presence } from './presence.ts';
+import { watchSuspensions } from './suspensions.ts';
 import { checkView, warnDeployment } from './view-check.ts';
 import { isAllowed, notAllowed } from './view.ts';
 
@@ -38,6 +39,7 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
   const presence = presenceFor(tree, parts, supervisor, options);
   const { view, allow, version, recheckMs = presence ? PRESENCE_RECHECK_MS : RECHECK_MS } = options;
   const audiences = new Map<string, Audience>();
+  const watchSuspension = watchSuspensions(parts, audiences);
   const prefixes = new Set<string>();
   let hasViewFailed = false;
 
@@ -67,6 +69,7 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
         version,
         recheckMs,
         enter: (visitor, pollMs) => presence?.enter(key, visitor, pollMs),
+        watchSuspension: () => watchSuspension(path),
         onViewError: (error) => onViewError(path, error),
         onDeleted: () => presence?.forget(key),
         onClose: () => audiences.delete(path),

@@ -110,6 +110,28 @@ describe('expose', () => {
     expect((await rooms.request('/2?user=ann')).status).toBe(503);
   });
 
+  it('shows a suspension and its end, and starts a new stream or poll with it', async () => {
+    await using rooms = await startRooms();
+    for (const key of [1, 2, 3]) await rooms.post(key, add(1));
+    const [ann, other] = [rooms.follow('/1?user=ann'), rooms.follow('/2?user=ann')];
+    await until(() => ann.seen.length > 0 && other.seen.length > 0);
+
+    for (const path of ['room/1', 'room/3']) await rooms.tree.cluster.pause(path);
+    await until(() => ann.getSnapshot().isSuspended);
+    expect(other.getSnapshot().isSuspended).toBeUndefined();
+
+    for (const accept of ['text/event-stream', 'text/event-stream;poll=600;rev=0;seen=0']) {
+      const reader = (await rooms.request('/3?user=ann', { headers: { accept } })).body.getReader();
+      expect((await frameOf(reader)).state.isSuspended).toBe(true);
+      await reader.cancel();
+    }
+
+    await rooms.tree.cluster.resume('room/1');
+    await until(() => ann.getSnapshot().isSuspended === undefined);
+    await ann.send(add(2));
+    await until(() => ann.numbers().length === 2);
+  });
+
   it('shows each user their own view, and creates no actor for a watcher', async () => {
     await using rooms = await startRooms();
     const [ann, boss] = [rooms.follow('/1?user=ann'), rooms.follow('/1?user=boss')];
