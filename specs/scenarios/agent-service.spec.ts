@@ -129,6 +129,14 @@ describe('a copy of the example application', { ...needs('chromium'), ...registr
     await untilShown(ann, 'Refunded $42 for order 1042 (simulated). Is there');
     expect(service.output()).toContain('status 503');
 
+    const env = {
+      ...minimalEnv(),
+      PORT: new URL(service.url).port,
+      MESH_DATA_DIR: folder.file('second'),
+    };
+    const second = execa(process.execPath, ['main.ts'], { cwd, env, extendEnv: false });
+    await expect(second).rejects.toThrow('Set PORT');
+
     const inspector = await visit(stack, service.inspector);
     await inspector.getByRole('treeitem').filter({ hasText: 'account' }).first().waitFor();
   });
@@ -153,6 +161,7 @@ describe('a copy of the example application', { ...needs('chromium'), ...registr
     await expectTexts(ann, '.draft', [FRAGMENT]);
     await killAndStart({ model: 'up' });
     await expectTexts(ann, 'nav .badge', ['Needs approval']);
+    await untilShown(ann, '50,000 tokens reserved');
     await killAndStart({ isShopStalling: true });
     await press(ann, 'Approve');
     await until(() => oracle.refunds.size === 1);
@@ -176,8 +185,10 @@ describe('a copy of the example application', { ...needs('chromium'), ...registr
     oracle.model = 503;
     await say(ann, 'Refund 2');
     await untilShown(ann, 'Retrying the model');
+    await untilShown(ann, 'status 503');
     oracle.model = 'breaking';
     await expectTexts(ann, '.draft', [FRAGMENT]);
+    await until(() => service.output().includes('ended without a complete reply'));
     oracle.model = 'up';
     await press(ann, 'Reject');
     transcript.push(...refundTurn(2, 'The user rejected this action.'));
@@ -256,10 +267,12 @@ describe('a copy of the example application', { ...needs('chromium'), ...registr
       expect(await run('cluster', 'ls', '--app', 'desk')).toMatch(/desk\/run\/ann\.[^]*'trim'/);
     });
     await expectTranscript(ann, refundTurn(7).slice(0, 4));
+    await untilShown(ann, 'This run is suspended');
 
     put(cwd, { [TOOL]: sound });
     await run('run', 'desk', '.');
     await expectTranscript(ann, refundTurn(7));
+    await untilIdle(ann);
 
     // The other run has waited for its approval through the release.
     await ann.getByRole('link', { name: 'Refund 8' }).click();

@@ -25,6 +25,11 @@ const server = serve(
     if (inspector) console.log(`inspector  ${inspector.invite()}`);
   },
 );
+server.on('error', ({ message }: Error) => {
+  console.error(`${message}. Set PORT to use another port.`);
+  process.exitCode = 1;
+  void tree.stop();
+});
 
 await tree.ended;
 server.close();

@@ -7,7 +7,7 @@ export type Ref<Event extends EventObject> = ActorRef<Snapshot<unknown>, Event>;
 
 /** To a run, from the machines and calls below it. */
 export type Progress =
-  | { type: 'reply.streamed'; text: string; attempt: number }
+  | { type: 'reply.streamed'; text: string; attempt: number; problem?: string }
   | { type: 'reply.finished'; text: string; tokens: number }
   | { type: 'approval.requested'; call: ToolCall; from: Ref<Decision> }
   | { type: 'tool.started'; call: ToolCall }

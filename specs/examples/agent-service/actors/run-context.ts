@@ -17,8 +17,8 @@ export interface RunContext {
   turn: number;
   allowance: number;
   spent: number;
-  /** The reply that is being streamed. */
-  draft: { text: string; attempt: number } | null;
+  /** The reply that is being streamed, and why its attempt has failed. */
+  draft: { text: string; attempt: number; problem?: string } | null;
   /** The tool call in progress, and its machine for as long as it waits for approval. */
   call: ToolCall | null;
   requester: Ref<Decision> | null;

@@ -137,7 +137,7 @@ export const runMachine = setup({
           exit: assign(({ context }) => keepUnfinishedWork(context)),
           on: {
             'reply.streamed': {
-              actions: assign({ draft: ({ event: { text, attempt } }) => ({ text, attempt }) }),
+              actions: assign({ draft: ({ event: { type: _type, ...draft } }) => draft }),
             },
             'reply.finished': {
               actions: assign(({ context, event }) =>

@@ -6,6 +6,7 @@ import { Form } from './form.tsx';
 const LABELS = {
   waiting: 'Needs approval',
   working: 'Running',
+  suspended: 'Suspended',
   done: 'Done',
   skipped: 'Not run',
   unconfirmed: 'Not confirmed',
@@ -39,10 +40,11 @@ export const Approval = ({ onDecide }: { onDecide: (isApproved: boolean) => Prom
   </Form>
 );
 
-export const Draft = ({ text = '', attempt = 1 }) => (
+export const Draft = ({ text = '', attempt = 1, problem = '' }) => (
   <div class="assistant" aria-busy>
     <p class="draft">{text}</p>
     {attempt > 1 && <span class="badge waiting">Retrying the model: attempt {attempt}</span>}
+    {problem && <p class="muted">{problem}</p>}
   </div>
 );
 

@@ -7,14 +7,15 @@ import { Presence, Sharing } from './people.tsx';
 
 export function Run({ id }: { id: string }) {
   const run = useMemo(() => connectRun(id), [id]);
-  const { connection, context, matches, hasTag } = useSnapshot(run);
+  const { connection, context, isSuspended, matches, hasTag } = useSnapshot(run);
 
   if (connection === 'refused') return <p class="centered">You have no access to this run.</p>;
   if (!context) return <p class="centered muted">Loading…</p>;
 
   const { title, owner, isOwner, guests, online, transcript, draft, call } = context;
   const isBusy = matches('busy');
-  const needsDecision = hasTag('needsDecision');
+  const needsDecision = hasTag('needsDecision') && !isSuspended;
+  const callStatus = needsDecision ? 'waiting' : 'working';
 
   const prompt = (text: string) => command(run, { type: 'prompt', text });
   const cancel = () => command(run, { type: 'cancel' });
@@ -36,17 +37,22 @@ export function Run({ id }: { id: string }) {
             <ToolCard
               key={transcript.length}
               call={call}
-              status={needsDecision ? 'waiting' : 'working'}
+              status={isSuspended ? 'suspended' : callStatus}
             >
               {needsDecision && isOwner && <Approval onDecide={decide} />}
             </ToolCard>
           )}
-          {isBusy && !call && <Draft {...draft} />}
+          {isBusy && !call && !isSuspended && <Draft {...draft} />}
         </div>
       </div>
 
       <footer>
-        {isOwner ? (
+        {isSuspended ? (
+          <p class="notice" role="alert">
+            This run is suspended because of a problem on the server. It is saved, and continues
+            when the problem is fixed.
+          </p>
+        ) : isOwner ? (
           <Composer onSend={prompt} onStop={isBusy ? cancel : undefined} />
         ) : (
           <p class="muted">You are watching {owner}'s run.</p>

@@ -6,7 +6,7 @@ import { Avatar } from './people.tsx';
 const LABELS = { working: 'Working', waiting: 'Needs approval', idle: '' };
 
 export function Sidebar({ user, selected }: { user: string; selected: string }) {
-  const { runs = [], spent = 0, budget = 0 } = useSnapshot(account).context ?? {};
+  const { runs = [], spent = 0, reserved = 0, budget = 0 } = useSnapshot(account).context ?? {};
 
   return (
     <aside>
@@ -27,6 +27,7 @@ export function Sidebar({ user, selected }: { user: string; selected: string }) 
         ))}
       </nav>
 
+      {reserved > 0 && <small>{reserved.toLocaleString()} tokens reserved by active runs</small>}
       <label>
         <small>
           {spent.toLocaleString()} of {budget.toLocaleString()} daily tokens

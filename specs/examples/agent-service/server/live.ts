@@ -15,7 +15,12 @@ export type Runs = ReturnType<typeof exposeRuns>;
 export const exposeAccounts = (tree: Desk) =>
   expose(tree, 'desk/account', {
     events: {},
-    view: ({ runs, spent }) => ({ runs, spent, budget: TOKENS_PER_DAY }),
+    view: ({ runs, spent, reserved }) => ({
+      runs,
+      spent,
+      reserved: Object.values(reserved).reduce((sum, tokens) => sum + tokens, 0),
+      budget: TOKENS_PER_DAY,
+    }),
     recheckMs: RECHECK_MS,
   });
 

@@ -5,7 +5,7 @@ import type { Progress, Ref } from '../actors/messages.ts';
 import { estimateTokens, type Entry } from '../actors/transcript.ts';
 import { settings } from '../settings.ts';
 import { readReply, toMessages, type Reply } from './chat-completions.ts';
-import { post } from './post.ts';
+import { post, reportFailure } from './post.ts';
 import { toolDefinitions } from './tools.ts';
 
 const INSTRUCTIONS =
@@ -20,25 +20,34 @@ interface Question {
 
 export const askModel = fromPromise<Reply, Question>(async ({ input, self, signal }) => {
   const { attempt } = callOf(self);
-  const show = (text: string) => input.run.send({ type: 'reply.streamed', text, attempt });
-  show('');
+  const draft = { type: 'reply.streamed', text: '', attempt } as const;
+  input.run.send(draft);
 
   const json = {
     model: settings.MODEL_NAME,
-    messages: [{ role: 'system', content: INSTRUCTIONS }, ...input.history.flatMap(toMessages)],
+    messages: [{ role: 'system', content: INSTRUCTIONS }, ...toMessages(input.history)],
     tools: toolDefinitions,
     stream: true,
     stream_options: { include_usage: true },
   };
-  const response = await post('model', '/chat/completions', { json, signal });
 
+  let text = '';
   let shownAtMs = 0;
-  const reply = await readReply(response, (text) => {
+  function show(textSoFar: string): void {
     signal.throwIfAborted();
+    text = textSoFar;
     if (performance.now() - shownAtMs < BATCH_MS) return;
     shownAtMs = performance.now();
-    show(text);
-  });
+    input.run.send({ ...draft, text });
+  }
 
-  return { ...reply, tokens: reply.tokens || estimateTokens(JSON.stringify([json, reply])) };
+  try {
+    const response = await post('model', '/chat/completions', { json, signal });
+    const reply = await readReply(response, show);
+    return { ...reply, tokens: reply.tokens || estimateTokens(JSON.stringify([json, reply])) };
+  } catch (error) {
+    const failure = reportFailure('model', error);
+    if (!signal.aborted) input.run.send({ ...draft, text, problem: failure.message });
+    throw failure;
+  }
 });

@@ -22,8 +22,28 @@ export class ServiceError extends Error {
   }
 }
 
+/** For users. The details are in the log. */
 export const describeFailure = (service: Service, error: unknown) =>
-  error instanceof ServiceError ? error.message : `The ${service} gave no complete answer.`;
+  error instanceof ServiceError
+    ? error.message
+    : `The ${service} is unreachable, or its answer is incomplete.`;
+
+function log(service: Service, summary: string, details: string): void {
+  const { apiKey } = SERVICES[service];
+  const redacted = apiKey ? details.replaceAll(apiKey, '(secret)') : details;
+  console.warn(summary, redacted.slice(0, LOGGED_CHARS_MAX));
+}
+
+/** Logs why an attempt has failed, and returns an error that is safe to store. */
+export function reportFailure(service: Service, error: unknown): Error {
+  if (error instanceof ServiceError) return error;
+
+  const { name, message, cause } = error as Error & { cause?: NodeJS.ErrnoException };
+  const summary = describeFailure(service, error);
+  const reason = cause ? `${message}: ${cause.message || cause.code}` : message;
+  if (name !== 'AbortError') log(service, summary, reason);
+  return new Error(summary);
+}
 
 /** A service without a URL is played by the simulator. */
 export async function post(
@@ -41,8 +61,6 @@ export async function post(
   if (response.ok) return response;
 
   const error = new ServiceError(service, response);
-  const body = await response.text();
-  const redacted = apiKey ? body.replaceAll(apiKey, '(secret)') : body;
-  console.warn(error.message, redacted.slice(0, LOGGED_CHARS_MAX));
+  log(service, error.message, await response.text());
   throw error;
 }

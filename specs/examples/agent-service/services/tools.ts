@@ -3,7 +3,7 @@ import { callOf } from 'mycelium-actors';
 import { fromPromise } from 'xstate';
 import { z } from 'zod';
 import type { ToolCall } from '../actors/transcript.ts';
-import { post } from './post.ts';
+import { post, reportFailure } from './post.ts';
 
 /** The model reads each result again in every later call. */
 const RESULT_CHARS_MAX = 4000;
@@ -46,6 +46,10 @@ export const callTool = fromPromise<string, ToolCall>(async ({ input, self, sign
   const { key } = callOf(self);
   const json: unknown = JSON.parse(input.arguments);
 
-  const response = await post('shop', `/${input.name}`, { json, key, signal });
-  return (await response.text()).slice(0, RESULT_CHARS_MAX);
+  try {
+    const response = await post('shop', `/${input.name}`, { json, key, signal });
+    return (await response.text()).slice(0, RESULT_CHARS_MAX);
+  } catch (error) {
+    throw reportFailure('shop', error);
+  }
 });
