@@ -1,9 +1,9 @@
 import { startTree } from 'mycelium-actors';
 import { fromTransition } from 'xstate';
 
-const logic = fromTransition((sum: number, { by }: { type: 'add'; by: number }) => {
+const logic = fromTransition((sum: number, { type, by }: { type: 'add'; by: number }) => {
   if (by < 0) throw new Error('Negative numbers are not allowed.');
-  return sum + by;
+  return type === 'add' ? sum + by : sum;
 }, 0);
 const tree = await startTree(
   { id: 'app', children: [{ id: 'sum', logic }] },
