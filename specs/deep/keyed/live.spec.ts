@@ -56,6 +56,19 @@ describe('expose on PostgreSQL', needs('postgres'), () => {
     await until(() => ann.numbers().join() === '7');
   });
 
+  it('shows that another process has suspended an actor, and resumed it', async () => {
+    await using owner = await start('suspended');
+    await using other = await start('suspended', { owns: false });
+    await owner.post(1, add(1));
+    const ann = other.follow('/1?user=ann');
+    await until(() => ann.seen.length > 0);
+
+    await owner.tree.cluster.pause('room/1');
+    await until(() => ann.getSnapshot().isSuspended);
+    await owner.tree.cluster.resume('room/1');
+    await until(() => !ann.getSnapshot().isSuspended);
+  });
+
   it('sends the clients of an old release to the new one when it cannot read a state', async () => {
     const states = { open: { on: { add: 'novel' } }, novel: {} };
     const logic = createMachine({ ...listMachine.config, version: '2', states });
