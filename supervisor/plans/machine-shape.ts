@@ -74,7 +74,7 @@ export interface Scope {
   readonly system: {
     /** False while inspection events have no observer. Undefined on XState's own system. */
     readonly _isInspected?: boolean;
-    _sendInspectionEvent(this: void, seen: unknown): void;
+    _sendInspectionEvent(this: void, seen: unknown, origin?: 'planned'): void;
     _relay(this: void, source: unknown, target: unknown, event: EventObject): void;
   };
   /** Runs the task once the actor has the step's resulting snapshot. */

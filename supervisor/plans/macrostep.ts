@@ -147,12 +147,13 @@ export class Macrostep {
   #report(event: EventObject, transitions: readonly Transition[]): void {
     const { system, self } = this.scope;
     if (system._isInspected === false) return;
-    system._sendInspectionEvent({
+    const step = {
       type: '@xstate.microstep',
       actorRef: self,
       event,
       snapshot: this.snapshot,
       _transitions: transitions,
-    });
+    };
+    system._sendInspectionEvent(step, 'planned');
   }
 }
