@@ -6,7 +6,9 @@ import type { Json } from '../ui/wire.types.ts';
 /** Additional patterns for environment variable names, such as `STRIPE_KEY` and `SENTRY_DSN`. */
 const SECRET_VARIABLE = /key|auth|dsn|webhook|signature|salt/i;
 const DEPTH_MAX = 6;
-const ENTRIES_MAX = 50;
+/** A long collection keeps this many entries at each end. `collectionOf` reads the marker between them. */
+const OLDEST_MAX = 50;
+const NEWEST_MAX = 20;
 const TEXT_MAX = 500;
 /** The character budget for a whole context. */
 const BUDGET = 16_384;
@@ -38,7 +40,7 @@ const QUOTED_KIND = /"(\((?:secret|(?:date|bigint|actor) [^"]*)\))"/g;
  */
 export function payloadOf(event: { readonly type: string }, name = event.type): string {
   const { type } = event;
-  const budget = { left: 2 * PAYLOAD_MAX };
+  const budget = { left: 2 * PAYLOAD_MAX, isStartOnly: true };
   let text = '';
   try {
     for (const key in event) {
@@ -61,6 +63,8 @@ export function payloadOf(event: { readonly type: string }, name = event.type): 
 
 interface Budget {
   left: number;
+  /** Whether the caller displays only the start of the result. */
+  readonly isStartOnly?: boolean;
 }
 
 function show(value: unknown, depth: number, budget: Budget): Json {
@@ -100,9 +104,34 @@ function showText(whole: string, budget: Budget): string {
   return text.length > TEXT_MAX ? `${text.slice(0, TEXT_MAX)}…` : text;
 }
 
+/**
+ * Converts the oldest and newest entries, and marks the gap between them. It works inwards from both
+ * ends, so that the middle is cut when the budget runs out.
+ */
+function showEnds<Entry, Shown>(
+  entries: readonly Entry[],
+  isInOrder: boolean | undefined,
+  showEntry: (entry: Entry) => Shown,
+  showGap: (marker: string) => Shown,
+): Shown[] {
+  const omitted = entries.length - OLDEST_MAX - NEWEST_MAX;
+  const kept = omitted > 0 ? entries.toSpliced(OLDEST_MAX, omitted) : entries;
+
+  const rows: Shown[] = [];
+  const newest: Shown[] = [];
+  for (let turn = 0; turn < kept.length; turn++) {
+    if (isInOrder || turn % 2 === 1) rows.push(showEntry(kept[rows.length] as Entry));
+    else newest.push(showEntry(kept.at(-1 - newest.length) as Entry));
+  }
+
+  rows.push(...newest.toReversed());
+  if (omitted > 0) rows.splice(OLDEST_MAX, 0, showGap(`(${omitted} more)`));
+  return rows;
+}
+
 function showList(list: readonly unknown[], depth: number, budget: Budget): Json {
-  const first = list.slice(0, ENTRIES_MAX).map((item) => show(item, depth + 1, budget));
-  return list.length > ENTRIES_MAX ? [...first, `(${list.length - ENTRIES_MAX} more)`] : first;
+  const showItem = (item: unknown): Json => show(item, depth + 1, budget);
+  return showEnds(list, budget.isStartOnly, showItem, (marker) => marker);
 }
 
 function showEntries(
@@ -110,11 +139,17 @@ function showEntries(
   depth: number,
   budget: Budget,
 ): Json {
-  const rows = entries.slice(0, ENTRIES_MAX).map(([name, item]): [string, Json] => {
-    const key = showText(String(name), budget);
-    return [key, showField(key, item, depth, budget)];
-  });
-  if (entries.length > ENTRIES_MAX) rows.push(['…', `(${entries.length - ENTRIES_MAX} more)`]);
+  // A few entries are the fields of a record, of which the first matter most.
+  const isInOrder = budget.isStartOnly || entries.length <= NEWEST_MAX;
+  const rows = showEnds(
+    entries,
+    isInOrder,
+    ([name, item]): [string, Json] => {
+      const key = showText(String(name), budget);
+      return [key, showField(key, item, depth, budget)];
+    },
+    (marker): [string, Json] => ['…', marker],
+  );
   return Object.fromEntries(rows);
 }
 

@@ -28,6 +28,7 @@ import {
   timeOfDay,
 } from '../names.ts';
 import type { Accepted, ActorDetails, ActorRow, Json } from '../wire.types.ts';
+import { collectionOf, type Collection } from '../collections.ts';
 import { send } from '../live.ts';
 import { Calls } from './calls.tsx';
 import { Icon } from './icon.tsx';
@@ -315,12 +316,13 @@ const isObject = (value: Json | undefined): value is { readonly [key: string]: J
 
 /** Renders JSON with one field per line, and marks changed fields with a bar and a dot. */
 export const JsonView = ({ value, before }: JsonViewProps) => (
-  <div class="json">{isObject(value) ? fieldsOf(value, before) : <div>{leaf(value)}</div>}</div>
+  <div class="json">
+    {isObject(value) ? fieldsOf(Object.entries(value), before) : <div>{leaf(value)}</div>}
+  </div>
 );
 
-function fieldsOf(value: { readonly [key: string]: Json }, before: Json | undefined) {
+function fieldsOf(entries: Collection['rows'], before: Json | undefined) {
   const past = isObject(before) ? before : undefined;
-  const entries = Object.entries(value);
   if (entries.length === 0) return <span class="soft">empty</span>;
   return entries.map(([key, item]) => (
     <Field
@@ -351,16 +353,16 @@ function Field({ name, value, before, isChanged }: FieldProps) {
         <b>{name}</b> {leaf(value)}
       </div>
     );
-  const inside = Array.isArray(value)
-    ? fieldsOf(Object.fromEntries(value.entries()), undefined)
-    : fieldsOf(value as { readonly [key: string]: Json }, before);
+
+  const isList = Array.isArray(value);
+  const { size, omitted, rows } = collectionOf(value);
   return (
     <details class={classes} title={title} open>
       <summary>
         <b>{name}</b>
-        <span class="soft"> {Array.isArray(value) ? `${value.length} items` : ''}</span>
+        <span class="soft"> {isList || omitted > 0 ? counted(size, 'item') : ''}</span>
       </summary>
-      {inside}
+      {fieldsOf(rows, isList ? undefined : before)}
     </details>
   );
 }
@@ -370,7 +372,7 @@ const KIND = /^\((date|bigint|actor) (.*)\)$/;
 
 function leaf(value: Json): ComponentChild {
   if (value === '(secret)') return <span class="secret">secret</span>;
-  if (typeof value === 'string' && /^\((undefined|function|symbol|any .*)\)$/.test(value))
+  if (typeof value === 'string' && /^\((undefined|function|symbol|any .*|\d+ more)\)$/.test(value))
     return <i class="soft">{value.slice(1, -1)}</i>;
   const [, kind, text = ''] = (typeof value === 'string' && KIND.exec(value)) || [];
   if (kind === 'bigint') return <span class="number">{text}n</span>;
