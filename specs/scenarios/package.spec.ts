@@ -224,7 +224,10 @@ describe('mycelium-actors', registry, () => {
     expect((await filesLoadedBy('mycelium-actors')).length).toBeLessThan(30);
     expect((await filesLoadedBy('mycelium-actors/client')).join()).not.toMatch(/node:|core-/);
 
-    const pages = globSync(join(modules, 'mycelium-actors/{README,docs/*}.md'));
+    const pages = globSync(join(modules, 'mycelium-actors/{README,docs/**/*}.md'));
+    expect(pages).toContain(join(modules, 'mycelium-actors/docs/api/testing.md'));
+    for (const page of pages)
+      expect(readFileSync(page, 'utf8'), page).not.toMatch(/^!\w|`mesh (?:tour|inspect)/m);
     for (const page of pages)
       for (const { target } of linksOf(readFileSync(page, 'utf8')))
         if (!target.startsWith('http'))
