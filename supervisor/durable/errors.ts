@@ -19,7 +19,7 @@ export const JOURNAL_ERRORS = {
       'written on every commit, so its size slows down every event.',
   },
   MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED: {
-    hint: 'Check the snapshot with `mesh journal show`, and store it with `mesh journal repair`. For a keyed actor, use `mesh cluster`.',
+    hint: 'Check the snapshot with `mesh journal show FILE PATH`, and store it with `mesh journal repair FILE PATH EDITED`. For a keyed actor, use `mesh cluster`.',
     explain:
       'A record does not match its checksum, or is not a valid record. The disk may be faulty, or the ' +
       'record was edited with SQL. The actor is suspended, and keeps its record and messages until ' +
@@ -58,7 +58,7 @@ export const JOURNAL_ERRORS = {
       'and start the program again. `mesh journal ls FILE` lists all records.',
   },
   MESH_ERR_JOURNAL_CHILD_FAILED: {
-    hint: 'Fix the cause, and store the unchanged snapshot with `mesh journal repair`. For a keyed actor, use `mesh cluster`.',
+    hint: 'Fix the cause, and store the unchanged snapshot with `mesh journal repair FILE PATH EDITED`. For a keyed actor, use `mesh cluster`.',
     explain:
       'Version 0.4.0 or earlier stored the error of a child that no state handles, and may have lost ' +
       'the other children of that machine. The actor is suspended. A repair drops the error and starts ' +
@@ -100,7 +100,7 @@ export const JOURNAL_ERRORS = {
       'with a new file instead.',
   },
   MESH_ERR_JOURNAL_OPERATION_REFUSED: {
-    hint: 'Look at the actor with `mesh journal show`. For a keyed actor, use `mesh cluster`.',
+    hint: 'Look at the actor with `mesh journal show FILE PATH`. For a keyed actor, use `mesh cluster`.',
     explain:
       'A `mesh journal` command changed nothing, because the actor does not exist or is running, or ' +
       'because the edited snapshot is invalid or out of date.',
@@ -115,9 +115,10 @@ export const JOURNAL_ERRORS = {
 /** Creates a journal error, with the family and hint from `JOURNAL_ERRORS`. */
 export const journalError = errorsOf(JOURNAL_ERRORS);
 
-export const operationRefused = (path: string, why: string): Error =>
+export const operationRefused = (path: string, why: string, hint?: string): Error =>
   journalError('MESH_ERR_JOURNAL_OPERATION_REFUSED', `Cannot operate on ${path}: ${why}.`, {
     details: { path },
+    ...(hint && { hint }),
   });
 
 /** Whether the journal caused the exit, for example on a full disk. That is not the actor's fault. */

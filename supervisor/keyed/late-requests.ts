@@ -13,10 +13,10 @@ function explanationOf(
   if (code === PAUSED)
     return {
       message: 'The actor is paused.',
-      hint: 'Resume the actor with `mesh cluster resume`.',
+      hint: 'Resume the actor with `mesh cluster resume PATH JOURNAL`.',
     };
 
-  const hint = 'Run `mesh cluster show --why` for the actor, and fix the cause.';
+  const hint = 'Run `mesh cluster show --why PATH JOURNAL` for the actor, and fix the cause.';
   if (code !== null) return { message: `The actor is suspended (${code}): ${reason}`, hint };
 
   const last = crashIn(crash);

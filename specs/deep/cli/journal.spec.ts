@@ -40,6 +40,7 @@ describe('mesh journal', () => {
 
     {
       await using first = await start();
+      expect((await on('retry')).error.hint).toContain('terminateChild');
       await first.tree.terminateChild('shop', 'wallet');
       const shown = await on('show');
       shown.snapshot.context.deposits = [7];

@@ -1,14 +1,16 @@
 /** The `mesh cluster` commands that find, show and change keyed actors. */
 import { readFile } from 'node:fs/promises';
-import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { plainText } from '../../../../machines/kernel/terminal-text.ts';
+import { actorPathOf } from '../../../../supervisor/child-path.ts';
+import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import { BATCH_MAX } from '../../../../supervisor/keyed/store.ts';
 import type { ActorFilter, CommandReport, Repair } from '../../../../supervisor/index.ts';
 import type { ClusterClient } from '../../storage/keyed/file-requests.ts';
 import { prepareToActAsOwner } from '../journal/act-as-owner.ts';
 import type { Invocation, Run } from '../command.ts';
-import { commandError } from '../errors.ts';
+import { asCoded, commandError } from '../errors.ts';
 import { count as countOption, milliseconds, text } from '../option-values.ts';
 import { age, counted, duration } from '../output/format.ts';
 import { table } from '../output/table.ts';
@@ -17,6 +19,7 @@ import { explainActor, formatEvent, formatExplanation } from './why.ts';
 
 const AGE_MS_MAX = 100 * 365 * 24 * 3_600_000;
 const LIMIT_DEFAULT = 100;
+const NOT_FOUND = 'MESH_ERR_CLUSTER_NOT_FOUND';
 
 /** Returns undefined if no filter option is given. */
 export function filterOf(invocation: Invocation): ActorFilter | undefined {
@@ -45,6 +48,34 @@ async function supervisorsOf(
   // Their actors are listed in this order, which must be the order of the actors' paths.
   return supervisors.map(({ path }) => path).sort((a, b) => (`${a}/` < `${b}/` ? -1 : 1));
 }
+
+/** Returns a hint if `path` is a child or a supervisor of keyed actors. */
+async function pathHint(cluster: ClusterClient, path: string): Promise<string | undefined> {
+  const owner = actorPathOf(path);
+  if (owner !== path)
+    return `A child is stored with its actor. Specify ${shellWord(owner)} instead.`;
+
+  // The error about the path matters more than a failure to improve its hint.
+  const overview = await cluster.overview().catch(() => undefined);
+  if (!overview?.supervisors.some((supervisor) => supervisor.path === path)) return undefined;
+  return `This is a keyed supervisor. Specify one actor, as in ${shellWord(`${path}/KEY`)}. To pause, resume, retry, replay or delete several, add --state STATE or --suspended.`;
+}
+
+/** Like `withCluster`, for a command that takes an actor's path. */
+const withActor: typeof withCluster = (invocation, use, access) => {
+  const { target = '', path = target } = invocation.args;
+  const useWithHint = async (cluster: ClusterClient): Promise<void> => {
+    try {
+      await use(cluster);
+    } catch (error) {
+      const hint = codeOf(error) === NOT_FOUND && (await pathHint(cluster, path));
+      if (!hint) throw error;
+      const { message, details } = asCoded(error);
+      throw clusterError(NOT_FOUND, message, { hint, ...(details && { details }) });
+    }
+  };
+  return withCluster(invocation, useWithHint, access);
+};
 
 const limitOf = (invocation: Invocation): number =>
   countOption(invocation, 'limit', { min: 1, max: BATCH_MAX }) ?? LIMIT_DEFAULT;
@@ -117,7 +148,7 @@ export const deadLetters: Run = (invocation) => {
   const limit = limitOf(invocation);
   const after = countOption(invocation, 'after', { min: 0, max: 999_999_999 });
   const page = { ...filterOf(invocation), after, limit };
-  return withCluster(invocation, async (cluster) => {
+  return withActor(invocation, async (cluster) => {
     const rows = await cluster.deadLetters(invocation.args['path'] ?? '', page);
     const head = ['number', 'actor', 'event', 'age', 'reason'];
     print(invocation, rows, 'No dead letter matches.', head, (letter) => [
@@ -133,7 +164,7 @@ export const deadLetters: Run = (invocation) => {
 };
 
 export const show: Run = (invocation) =>
-  withCluster(invocation, async (cluster) => {
+  withActor(invocation, async (cluster) => {
     const { path = '' } = invocation.args;
     if (invocation.options['why'] === true)
       return invocation.out.data(await explainActor(cluster, path), formatExplanation);
@@ -152,7 +183,7 @@ export const history: Run = (invocation) => {
 function listLog(invocation: Invocation): Promise<void> {
   const limit = limitOf(invocation);
   const after = countOption(invocation, 'after', { min: 0, max: Number.MAX_SAFE_INTEGER });
-  return withCluster(invocation, async (cluster) => {
+  return withActor(invocation, async (cluster) => {
     const entries = await cluster.events(invocation.args['path'] ?? '', { after, limit });
     const none =
       'The log has no entries. Check the path, and that its keyed supervisor sets `log`.';
@@ -171,7 +202,7 @@ function listLog(invocation: Invocation): Promise<void> {
 }
 
 const listSteps: Run = (invocation) =>
-  withCluster(invocation, async (cluster) => {
+  withActor(invocation, async (cluster) => {
     const steps = await cluster.history(invocation.args['path'] ?? '');
     const none =
       'The actor has no history. Set `resume.history` in its child spec to record it, or read its event log with --log.';
@@ -214,7 +245,7 @@ const commandOf =
       throw commandError('MESH_ERR_CLI_USAGE', '--older-than also needs --state or --suspended.');
     if (filter && verb === 'resume') Object.assign(filter, { isHeld: true });
 
-    return withCluster(
+    return withActor(
       invocation,
       async (cluster) => {
         if (filter) {
@@ -250,7 +281,7 @@ async function countDeadLetters(cluster: ClusterClient, path: string, filter: Ac
 export const replay: Run = (invocation) => {
   const { target = '' } = invocation.args;
   const filter = filterOf(invocation) ?? (invocation.options['all'] === true ? {} : undefined);
-  return withCluster(
+  return withActor(
     invocation,
     async (cluster) => {
       if (filter && invocation.options['yes'] !== true) {
@@ -287,7 +318,7 @@ export const repair: Run = async (invocation) => {
   }
 
   const { rev, snapshot } = edited;
-  await withCluster(
+  await withActor(
     invocation,
     async (cluster) =>
       report(invocation, await cluster.repair(path, { rev, snapshot }), 'Repaired', 'actor'),

@@ -24,10 +24,18 @@ const COPIES_MAX = 5;
 const mayHavePassword = (text: string): boolean => /=|:.*@/s.test(text);
 
 function openError(path: string, why: string): Error {
+  if (/^postgres(?:ql)?:\/\//i.test(path))
+    return commandError(
+      'MESH_ERR_CLI_INPUT',
+      'Cannot open the journal: expected a SQLite file, got a PostgreSQL URL.',
+      {
+        hint: 'For keyed actors in PostgreSQL, use `mesh cluster ls URL` or `mesh cluster show PATH URL`.',
+      },
+    );
   if (!mayHavePassword(path))
     return commandError('MESH_ERR_CLI_INPUT', `Cannot open the journal ${path}: ${why}.`);
   return commandError('MESH_ERR_CLI_INPUT', `Cannot open the journal: ${why}.`, {
-    hint: 'Specify a SQLite file, or a URL of the form postgres://USER:PASSWORD@HOST/DATABASE.',
+    hint: 'Specify a SQLite file. `mesh cluster` also accepts a URL of the form postgres://USER:PASSWORD@HOST/DATABASE.',
   });
 }
 

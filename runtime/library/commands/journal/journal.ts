@@ -21,7 +21,9 @@ import { table } from '../output/table.ts';
 export const ls: Run = async ({ args, out }) => {
   const rows = await withJournalFile(args['file'] ?? '', 'read', (journal) => {
     for (const [path, { length }] of Map.groupBy(deadLettersIn(journal), ({ to }) => to))
-      out.note(`Dead letters for ${path}: ${length}. List them with \`mesh journal show\`.`);
+      out.note(
+        `Dead letters for ${path}: ${length}. List them with \`mesh journal show FILE PATH\`.`,
+      );
     return journal.quarantined();
   });
   if (rows.length === 0) out.note('There are no quarantined snapshots.');
@@ -145,7 +147,7 @@ export const repair: Run = async (invocation) => {
       'MESH_ERR_CLI_INPUT',
       `Cannot repair ${path} from ${edited}: ${errorMessage(cause)}.`,
       {
-        hint: 'Create the file with `mesh journal show`, and edit its `snapshot`.',
+        hint: 'Create the file with `mesh journal show FILE PATH`, and edit its `snapshot`.',
       },
     );
   }
@@ -160,5 +162,5 @@ export const discard: Run = async (invocation) => {
   const { path, operations } = readTarget(invocation);
   const result = await operations.discard(path);
   out.data(result, () => `Discarded the state of ${path}.`);
-  out.note('To undo this, stop the program and run `mesh journal restore`.');
+  out.note('To undo this, stop the program and run `mesh journal restore FILE PATH`.');
 };

@@ -2,4 +2,8 @@
 import { INSPECTOR_PAGES } from './pages.tsx';
 import { startUi } from './start-ui.tsx';
 
-startUi({ pages: INSPECTOR_PAGES, linkCommand: 'console.log(inspector.invite())' });
+startUi({
+  pages: INSPECTOR_PAGES,
+  linkCommand: 'console.log(tree.inspector.invite())',
+  isLinkFromScript: true,
+});

@@ -32,7 +32,10 @@ export function startUi(definition: UiDefinition, loginMethod?: Login): void {
   const container = document.getElementById('page');
   if (container)
     render(
-      <WithSession command={isStepper ? 'mesh inspect open FILE' : definition.linkCommand}>
+      <WithSession
+        command={isStepper ? 'mesh inspect open FILE' : definition.linkCommand}
+        isScript={!isStepper && definition.isLinkFromScript === true}
+      >
         {isStepper ? <StepperPage /> : <Page />}
         <CrashDialog />
       </WithSession>,

@@ -23,6 +23,8 @@ export interface UiDefinition {
   readonly pages: readonly PageDefinition[];
   /** What users run or write to get a new link. */
   readonly linkCommand: string;
+  /** Whether `linkCommand` is a line for a script. */
+  readonly isLinkFromScript?: boolean;
   /** What users run or write to send events to the actors of a mesh. */
   readonly allowSendCommand?: string;
 

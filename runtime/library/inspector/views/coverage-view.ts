@@ -11,7 +11,7 @@ export async function coverageView(
   const hash = chartHash(chart);
   const isCurrent = files.some((file) => file.hash === hash);
   if (files.length === 0) {
-    const hint = `Run \`mesh machine test --coverage\` on it, or let \`modelTests\` write a coverage file to \`${folders[0]}\`.`;
+    const hint = `Run \`mesh machine test FILE --guess --coverage\` with the file of the machine, or let \`modelTests\` write a coverage file to \`${folders[0]}\`.`;
     return { available: false, why: `No test run has recorded coverage for ${chart.name}.`, hint };
   }
   const { transitions } = isCurrent

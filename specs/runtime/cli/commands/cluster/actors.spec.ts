@@ -57,6 +57,18 @@ it('`mesh cluster` finds an actor by a field, lists its log and explains its sta
 });
 
 it.each([
+  ['pause shop/order', '--state'],
+  ['show shop/order', 'shop/order/KEY'],
+  ['show shop/order/1//job', 'shop/order/1 '],
+  ['history shop/order/1//job', 'shop/order/1 '],
+  ['pause shop/orde', '--find'],
+])('`mesh cluster %s` finds no actor, and suggests %s', async (line, term) => {
+  expect(await cluster(line)).toMatchObject({
+    error: { code: 'MESH_ERR_CLUSTER_NOT_FOUND', hint: expect.stringContaining(term) },
+  });
+});
+
+it.each([
   ['ls --where items', 'FIELD=VALUE'],
   ['history shop/order/1 --limit 1', '--log'],
   ['delete shop/order --state open', '2 actors'],
