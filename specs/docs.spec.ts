@@ -111,7 +111,7 @@ it('names only npm scripts that exist, in documents, hints and comments', () => 
  * `npx mycelium-actors` is allowed, because it runs the command of the installed package.
  */
 const INSTALL_BY_NAME =
-  /\b(?!npx (?:--no )?mycelium-actors(?!@))(?:(?:npm|pnpm|yarn|bun)(?: global)? (?:install|i|add|update|exec|dlx)|npx|bunx)(?: [\w@=.-]+)* mycelium-(?:mesh|actors)(?![\w-])/;
+  /\b(?!npx (?:--no -- )?mycelium-actors(?!@))(?:(?:npm|pnpm|yarn|bun)(?: global)? (?:install|i|add|update|exec|dlx)|npx|bunx)(?: [\w@=.-]+)* mycelium-(?:mesh|actors)(?![\w-])/;
 
 it('never installs our packages by name, in documents, recipes or help texts', () => {
   const found = files
