@@ -198,13 +198,25 @@ class OwnSystem {
     return (): Record<string, unknown> => Object.fromEntries(this.#actors ?? []);
   }
 
-  // Every step reads these two, and a getter with a fixed name is faster than `forward`.
+  // Steps keep reading these three, and a getter with a fixed name is faster than `forward`.
   get _isInspected() {
     return this[TREE]._isInspected;
   }
 
   get _relay() {
     return this[TREE]._relay;
+  }
+
+  get _sendInspectionEvent() {
+    return this[TREE]._sendInspectionEvent;
+  }
+
+  set _sendInspectionEvent(value) {
+    Object.defineProperty(this, '_sendInspectionEvent', {
+      value,
+      writable: true,
+      configurable: true,
+    });
   }
 
   _set(id: string, actor: ActorInternals): void {
