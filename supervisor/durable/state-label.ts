@@ -18,7 +18,8 @@ interface Labelled {
 export const UNKNOWN_STATE = 'unknown';
 /** The label and the path together must fit in a database index. */
 const LABEL_CHARS_MAX = 400;
-const LEVEL = ' > ';
+/** Separates the states of a machine from those of its children. */
+export const LEVEL = ' > ';
 
 export function stateLabel(snapshot: unknown): string {
   const top = (snapshot ?? {}) as Labelled;

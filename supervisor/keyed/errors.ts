@@ -103,9 +103,9 @@ export const CLUSTER_ERRORS = {
   },
   MESH_ERR_CLUSTER_INDEX_INCOMPLETE: {
     retryable: true,
-    hint: 'Keep a process running until `mesh cluster count` shows no `unknown` actors, and try again.',
+    hint: 'Keep a process running until `mesh cluster count` shows no `unknown` or renamed states, and try again.',
     explain:
-      'After an upgrade, an import or a restore, the running processes index the stored actors in the ' +
+      'After an upgrade, a rename, a migration, an import or a restore, the running processes index the stored actors in the ' +
       'background. Until they finish, a command for a group would miss actors. Nothing was changed.',
   },
   MESH_ERR_CLUSTER_COMMAND_PENDING: {

@@ -12,6 +12,7 @@ import { clusterError } from '../errors.ts';
 import type { Kind } from '../kind.ts';
 import { PAUSED } from './operations-store.ts';
 import { indexEntryOf, inputOf, snapshotFrom } from '../records.ts';
+import { fittedState } from './state-index.ts';
 
 export type Command =
   | {
@@ -70,8 +71,11 @@ export function decide(
     retry: suspensionCode !== PAUSED,
     delete: true,
   }[type];
+  // A command that was queued before a release has the stored name of the state.
   const isMember =
-    (state === undefined || isInState(indexEntryOf(record).state, state)) &&
+    (state === undefined ||
+      isInState(indexEntryOf(record).state, state) ||
+      isInState(fittedState(kind, subject.path, record), state)) &&
     (isSuspended === undefined || isSuspended === (suspensionCode !== null));
   if (!applies || !isMember) return { result: SKIPPED };
 

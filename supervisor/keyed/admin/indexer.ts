@@ -7,6 +7,7 @@ import { slotOf, type Kind } from '../kind.ts';
 import { nextAfter } from '../pages.ts';
 import { indexEntryOf } from '../records.ts';
 import { SLOTS, type LoadedRow } from '../store.ts';
+import { fittedState } from './state-index.ts';
 
 type Row = Pick<LoadedRow, 'expiresAtMs'> & { readonly record: string | null | undefined };
 
@@ -56,7 +57,8 @@ export class Indexer {
     for (const row of rows) {
       const { path } = row;
       const { record, expiresAtMs } = inMemory(path) ?? row;
-      const { state, savedAtMs = clock.now() } = indexEntryOf(record);
+      const { savedAtMs = clock.now() } = indexEntryOf(record);
+      const state = fittedState(kind, path, record);
       const entry = { path, state, sinceMs: savedAtMs, expiresAtMs };
       commits.next(path.length).states.set(path, entry);
     }

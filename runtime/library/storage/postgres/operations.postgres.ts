@@ -126,7 +126,7 @@ export function postgresOperations(
 
     entryTimes: (paths) =>
       read(
-        'SELECT path, since AS "sinceMs" FROM @.mesh_state WHERE path = ANY ($1::text[])',
+        'SELECT path, state, since AS "sinceMs" FROM @.mesh_state WHERE path = ANY ($1::text[])',
         paths,
       ),
 

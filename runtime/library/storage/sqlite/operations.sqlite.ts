@@ -136,7 +136,7 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
 
     entryTimes: async (paths) =>
       all(
-        'SELECT path, since AS sinceMs FROM mesh_state WHERE path IN (SELECT value FROM json_each(?))',
+        'SELECT path, state, since AS sinceMs FROM mesh_state WHERE path IN (SELECT value FROM json_each(?))',
         JSON.stringify(paths),
       ),
 
