@@ -254,6 +254,21 @@ export function clusterOperationsSuite(start) {
     ]);
   });
 
+  it('selects and shows a sleeping actor by the new name of its state', async () => {
+    const shopIn = (initial, meta?) =>
+      shopOf({ logic: createMachine({ initial, states: { [initial]: {} }, meta }) });
+    const first = await start(shopIn('paid'));
+    await first.sendDurably(ORDER, { type: 'hello' }, WAIT);
+    await delivered(first);
+    await first.stop();
+
+    const { cluster } = await start(
+      shopIn('packing', { renamed: { states: { paid: 'packing' } } }),
+    );
+    await until(async () => (await cluster.get(ORDER)).state === 'packing');
+    expect(await cluster.pause({ supervisor: POOL, state: 'packing' }, WAIT)).toEqual(ONE);
+  });
+
   it('suspends a resumed actor again if its snapshot is still incompatible', async () => {
     const first = await start(shopOf());
     await itemsOf(first, ORDER);

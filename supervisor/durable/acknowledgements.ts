@@ -172,10 +172,15 @@ export class Acknowledgements {
 const keyOf = ({ path, id }: AwaitedEvent): string => `${path}//${id}`;
 
 /** The error for an event that could not be stored. */
-export const eventRefused = (path: string, reason: string, hint?: string): CodedError =>
+export const eventRefused = (
+  path: string,
+  reason: string,
+  hint?: string,
+  why?: string,
+): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_EVENT_REFUSED',
-    `An event for ${path} was not applied: ${reason.replaceAll('_', ' ')}.`,
+    `An event for ${path} was not applied: ${reason.replaceAll('_', ' ')}.${why ? ` ${why}` : ''}`,
     { details: { path, reason }, ...(hint === undefined ? {} : { hint }) },
   );
 

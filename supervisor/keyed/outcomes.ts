@@ -82,8 +82,11 @@ export class Outcomes {
         ? eventRefused(call.path, 'too_many')
         : error;
     });
-    const { reason, isHandled, rev } = reply as Partial<DurableReceipt> & { reason?: string };
-    if (reason !== undefined) throw eventRefused(call.path, reason);
+    const { reason, why, isHandled, rev } = reply as Partial<DurableReceipt> & {
+      reason?: string;
+      why?: string;
+    };
+    if (reason !== undefined) throw eventRefused(call.path, reason, undefined, why);
     return { isDuplicate, isHandled, rev };
   }
 

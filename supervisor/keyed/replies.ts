@@ -35,7 +35,7 @@ export function refuse(
   const [code, detail] = REFUSALS[reason];
   const why = reason === 'dead_letter' && message ? { message } : undefined;
   if (!address.endsWith(RECEIPT_SUFFIX)) asks.fail(address, code, detail, why);
-  else asks.resolve(address, { type: 'mesh.refused', reason } as EventObject);
+  else asks.resolve(address, { type: 'mesh.refused', reason, why: why?.message } as EventObject);
 }
 
 export class Replies {
