@@ -21,11 +21,11 @@ async function draw(source: string, isDark: boolean): Promise<string> {
   mermaid.initialize({
     startOnLoad: false,
     theme: isDark ? 'dark' : 'neutral',
-    sequence: { wrap: true, diagramMarginX: 25 },
+    sequence: { wrap: true, width: 110, actorMargin: 20, diagramMarginX: 25 },
   });
   const { svg } = await mermaid.render(`diagram-${drawings++}`, source);
   // On a phone, a wide diagram scrolls instead of shrinking until it is illegible.
-  return svg.replace(/max-width: ([\d.]+px);/, '$& min-width: calc($1 * 0.53);');
+  return svg.replace(/max-width: ([\d.]+px);/, '$& min-width: calc($1 * 0.65);');
 }
 
 /** Shows the diagram's source until it is drawn. */
