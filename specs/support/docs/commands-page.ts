@@ -10,6 +10,9 @@ const MARK =
 const isShown = ({ isHidden }: { readonly isHidden?: true }): boolean => isHidden !== true;
 const cell = (text: string): string => text.replaceAll('|', String.raw`\|`);
 
+/** The manual says `mesh alerts`, and lists `mesh notify` as its alias. */
+const titleOf = (name: string): string => name.replace(/^notify\b/, 'alerts');
+
 const rows = (of: readonly (readonly [string, string])[]): string[] =>
   of.map(([name, does]) => `| \`${cell(name)}\` | ${cell(does)} |`);
 
@@ -28,17 +31,19 @@ const optionRow = ({
 function entry({ name, args = [], summary, options = [], examples = [] }: CommandSpec): string {
   const words = args.map((arg) => arg.name);
   const [first = '', ...rest] = name.split(' ');
+  const title = titleOf(name);
   const others = [
+    name,
     ...synonymsOf(first).map((word) => [word, ...rest].join(' ')),
     ...Object.keys(ALIASES).filter((word) => ALIASES[word] === name),
-  ];
+  ].filter((other) => other !== title);
   const table = rows([
     ...args.map((arg) => [arg.name, arg.summary] as const),
     ...options.filter(isShown).map(optionRow),
   ]);
   return [
-    `### mesh ${name}`,
-    `\`${['mesh', name, ...words].join(' ')}\`: ${summary}.`,
+    `### mesh ${title}`,
+    `\`${['mesh', title, ...words].join(' ')}\`: ${summary}.`,
     ...(table.length > 0
       ? [['| Argument or option | Description |', '|---|---|', ...table].join('\n')]
       : []),
@@ -56,7 +61,7 @@ export function commandsPage(before: string): string {
     const entries = shown.filter(({ name }) => words.includes(name.split(' ')[0] ?? ''));
     const index = entries.map(
       ({ name, summary }) =>
-        `| [\`mesh ${name}\`](#mesh-${name.replaceAll(' ', '-')}) | ${cell(summary)} |`,
+        `| [\`mesh ${titleOf(name)}\`](#mesh-${titleOf(name).replaceAll(' ', '-')}) | ${cell(summary)} |`,
     );
     return entries.length === 0
       ? []
