@@ -75,14 +75,14 @@ export const CLUSTER_ERRORS = {
       'is retried whenever a process acquires its slot.',
   },
   MESH_ERR_CLUSTER_KILLS_PROCESS: {
-    hint: 'Fix the cause or repair the actor, then run `mesh cluster resume PATH`.',
+    hint: 'Fix the cause or repair the actor, then run `mesh cluster resume PATH JOURNAL`.',
     explain:
       'The process died at least five times in a row while this actor had work in progress, and the last ' +
       'time no other suspected actor was running. Typical causes are running out of memory, an endless ' +
       'loop or a crash in a native module. The actor keeps its state and messages until you resume it.',
   },
   MESH_ERR_CLUSTER_PAUSED: {
-    hint: 'Run `mesh cluster resume PATH`.',
+    hint: 'Run `mesh cluster resume PATH JOURNAL`.',
     explain:
       'An operator paused the actor. It keeps its state, timers and messages, and stays paused ' +
       'when processes restart.',
@@ -122,7 +122,7 @@ export const CLUSTER_ERRORS = {
       'Nothing was changed.',
   },
   MESH_ERR_CLUSTER_REV_STALE: {
-    hint: 'Pause the actor, read it again with `mesh cluster show PATH`, and edit that snapshot.',
+    hint: 'Pause the actor, read it again with `mesh cluster show PATH JOURNAL`, and edit that snapshot.',
     explain: 'The actor has committed a step since its snapshot was read. Nothing was changed.',
   },
   MESH_ERR_CLUSTER_REPAIR_MISFIT: {
