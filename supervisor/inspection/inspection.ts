@@ -101,12 +101,15 @@ export class Inspection {
     const { clock, defer, describe, failed } = this.#options;
     const { throttle } = options;
     const entriesMax = Math.max(1, options.entriesMax ?? ENTRIES_MAX_DEFAULT);
+
     const ring: TreeInspection[] = [];
-    let [added, lostInAll] = [0, 0];
+    let added = 0;
+    let lostInAll = 0;
     const push: Add = (entry) => {
       ring[added++ % entriesMax] = entry;
       if (added === 1) defer(notify);
     };
+
     const resume = (): void => {
       if (this.#behind.get(add) !== null) return;
       this.#behind.set(add, new WeakSet());
@@ -121,6 +124,7 @@ export class Inspection {
       push({ type: 'entries.lost', seq: entry.seq, atMs: entry.atMs, lost: 0, lostInAll });
     };
     const add = throttle ? offer : push;
+
     const notify = (): void => {
       const lost = Math.max(0, added - entriesMax);
       const entries = ring.splice(lost % entriesMax).concat(ring.splice(0));
@@ -137,6 +141,7 @@ export class Inspection {
         });
       for (const entry of entries) if (this.#observations.has(add)) show(entry);
     };
+
     let hasFailed = false;
     const show = guarded(observer, (error) => {
       end();
@@ -149,6 +154,7 @@ export class Inspection {
       this.#behind.delete(add);
       this.#switch();
     };
+
     const addTree = (): void =>
       push({ type: 'tree.described', seq: this.#seq, atMs: clock.now(), ...describe() });
     if (throttle) throttle.refresh = () => (resume(), addTree(), notify());
@@ -159,7 +165,7 @@ export class Inspection {
   }
 
   #switch(): void {
-    const paused = [...this.#behind.values()].filter((known) => known === null).length;
+    const paused = [...this.#behind.values()].filter((seen) => seen === null).length;
     this.#options.switched(this.#observations.size > paused, this.#behind.size > 0);
   }
 
