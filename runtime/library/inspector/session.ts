@@ -329,7 +329,7 @@ export class Session {
   }
 
   #coverageDirs(): string[] {
-    const own = this.#members.values().flatMap((source) => source.coverageDir || []);
+    const own = [...this.#members.values()].flatMap((source) => source.coverageDir || []);
     return [...new Set([...own, coverageDir()])];
   }
 
