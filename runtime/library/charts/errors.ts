@@ -3,7 +3,7 @@ import { errorsOf } from '../../../machines/kernel/coded-error.ts';
 /** Errors from drawing, testing and checking machines. */
 export const CHART_ERRORS = {
   MESH_ERR_CHART_UNKNOWN: {
-    hint: 'Give the path of a module, such as `./door.machine.ts`.',
+    hint: 'Give the path of a module, such as `src/door.machine.ts`.',
     explain:
       'The name is neither a built-in machine nor a path. A path contains a slash or ends in a ' +
       'JavaScript or TypeScript file extension.',
