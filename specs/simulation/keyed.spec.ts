@@ -29,3 +29,7 @@ it.each(['damaged rows', 'an actor that kills its process'])(
     expect((await runContainmentSeed(104, fault)).violations).toEqual([]);
   },
 );
+
+it('does not suspend a healthy suspect whose slot moves during its last trial', async () => {
+  expect((await runContainmentSeed(731_494)).violations).toEqual([]);
+});

@@ -64,7 +64,7 @@ export class Slots {
 
   /** Releases slots that belong to other processes, and acquires free slots that belong to this one. */
   async balance(): Promise<void> {
-    const { store, loop, processNumber } = this.#scope;
+    const { store, loop, commits, processNumber } = this.#scope;
     this.isBalanced = true;
     const layout = await loop.retry('Reading slots', () => store.layout());
     const { take, give: unwanted } = this.#adopt(layout);
@@ -73,6 +73,9 @@ export class Slots {
     const busy = this.#host.busySlots();
     const give = unwanted.filter((slot) => !busy.has(slot));
     if (take.length + give.length === 0) return;
+
+    // A suspect is cleared after it has stopped. With the old count, the next owner could suspend it.
+    if (give.length > 0) await commits.settled;
     const move = { node: processNumber, number: ++this.moves, take, give };
     await loop.retry('Moving slots', () => store.move(move));
     this.#host.moved();
