@@ -32,7 +32,8 @@ describe('collectionOf', () => {
 });
 
 it('redacts the newest entries too', () => {
-  expect(shown({ ...linesOf(300), token: 'canary' }).token).toBe('(secret)');
+  const fields = Object.fromEntries(linesOf(300).entries());
+  expect(shown({ ...fields, token: 'canary' }).token).toBe('(secret)');
 });
 
 it('keeps the start of a list in a one-line payload', () => {
