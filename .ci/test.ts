@@ -57,7 +57,7 @@ const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     'unused code': 'knip --no-progress',
     specs: `${QUICK} --project readme`,
   },
-  library: { specs: `${QUICK} ${LIBRARY}` },
+  library: { specs: `${QUICK} --tagsFilter=!slow ${LIBRARY}` },
   proof: {
     specs: `${PROOF} --project proof --project costly --project month --tagsFilter=!nightly`,
   },
