@@ -160,7 +160,7 @@ describe('the dashboard and the inspector in Chromium', needs('chromium'), () =>
       'p95 38 ms',
       '4.1 %',
       '61 MiB',
-      '2 January',
+      '2 January 2026',
     ]);
     await page.getByRole('link', { name: 'gamma is unreachable' }).waitFor();
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
