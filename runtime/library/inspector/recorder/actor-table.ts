@@ -315,14 +315,12 @@ export class ActorTable {
       if (rootOf(actor.path) === name && !present?.has(actor.path)) this.#remove(actor);
   }
 
-  takeChanges(): { readonly actors: readonly ActorRow[]; readonly gone: readonly string[] } {
+  takeChanges(): { readonly actors: readonly Actor[]; readonly gone: readonly string[] } {
     this.settle();
     const changed = this.#dirty;
     this.#dirty = [];
     for (const actor of changed) actor.isDirty = false;
-    const actors = changed
-      .filter((actor) => this.#actors.get(actor.path) === actor)
-      .map((actor) => rowOf(actor));
+    const actors = changed.filter((actor) => this.#actors.get(actor.path) === actor);
     const gone = [...this.#gone];
     this.#gone.clear();
     return { actors, gone };

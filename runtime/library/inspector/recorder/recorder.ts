@@ -140,7 +140,8 @@ export class Recorder {
   delta(): Delta | undefined {
     this.refresh().#writeReported();
     if (!this.#table.hasChanges && !this.#log.hasFresh) return undefined;
-    return { cursor: ++this.#cursor, ...this.#takeFresh(), ...this.#takeEnded() };
+    const { actors, gone, log } = this.#takeFresh();
+    return { cursor: ++this.#cursor, actors: actors.map(rowOf), gone, log, ...this.#takeEnded() };
   }
 
   #takeEnded(isAll = false): Pick<Delta, 'ended'> {
@@ -245,7 +246,7 @@ export class Recorder {
     this.#log.write({ atMs: Date.now(), kind: 'audit', path, text });
   }
 
-  #takeFresh(): Omit<Delta, 'cursor'> {
+  #takeFresh(): Pick<Delta, 'gone' | 'log'> & { readonly actors: readonly Actor[] } {
     this.#writeReported();
     return { ...this.#table.takeChanges(), log: this.#log.takeFresh() };
   }
