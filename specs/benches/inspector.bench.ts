@@ -13,8 +13,6 @@ import { startProgram, watch } from './inspector/loaded.ts';
 
 const EVENTS_A_SECOND = 5_000;
 const FLAT_EVENTS = 100_000;
-/** Without a viewer, the cost is per second and not per event, so the run must last a few seconds. */
-const UNSEEN_EVENTS = 3_000_000;
 /** How long somebody who comes late listens. */
 const LISTEN_MS = 2_000;
 const EMPTY = 'an empty page';
@@ -52,11 +50,11 @@ const late =
 
 /** Processor time of the program: what else runs on the machine has no part in it. */
 const cpuSeconds =
-  (who: Who, viewer?: 'ours' | 'stately', events = FLAT_EVENTS): Measure =>
+  (who: Who, viewer?: 'ours' | 'stately'): Measure =>
   async () => {
     await using program = await startProgram(who);
     using _seen = viewer && (await watch(viewer, program.url));
-    const seconds = await program.cpuSeconds(events);
+    const seconds = await program.cpuSeconds(FLAT_EVENTS);
     return seconds;
   };
 
@@ -131,18 +129,10 @@ const costRow = (pages: SharedPages): BenchRow => ({
   },
 });
 
-const unseenRow = (pages: SharedPages): BenchRow => ({
-  metric: `CPU of ${UNSEEN_EVENTS.toLocaleString('en')} events of ${ACTORS.toLocaleString('en')} actors, without a viewer`,
-  unit: 's',
-  better: 'less',
-  ours: pages.alone(cpuSeconds('ours', undefined, UNSEEN_EVENTS)),
-  peers: { 'ours, no inspector': pages.alone(cpuSeconds('nobody', undefined, UNSEEN_EVENTS)) },
-});
-
 export function bench(): BenchPlan {
   const pages = new SharedPages();
   return {
     dispose: () => pages.close(),
-    rows: [...pageRows(pages), ...lateRows(pages), costRow(pages), unseenRow(pages)],
+    rows: [...pageRows(pages), ...lateRows(pages), costRow(pages)],
   };
 }

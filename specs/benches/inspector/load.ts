@@ -2,7 +2,8 @@
  * A program with 10,000 actors, with or without somebody who looks: `node load.ts WHO`. It says
  * `{"port"…}` once they run, and takes lines: `pace RATE` sends so many events a second from then on,
  * `flat COUNT` sends so many as fast as they are handled, waits until who looks was told, and
- * answers `{"cpuSeconds"…}`.
+ * answers `{"cpuSeconds"…}`. `batch COUNT` does not wait for a viewer, and answers with the CPU time
+ * since the process started.
  */
 import { createWebSocketInspector } from '@statelyai/inspect';
 import { createInterface } from 'node:readline';
@@ -136,14 +137,27 @@ const MAKERS: Readonly<Record<Who, () => Promise<Loaded>>> = {
 const notify = (fact: object): void => void process.stdout.write(`${JSON.stringify(fact)}\n`);
 const turn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
-async function flat(loaded: Loaded, count: number): Promise<void> {
+async function sendAll(loaded: Loaded, count: number): Promise<void> {
   const from = handled;
-  const before = process.cpuUsage();
   for (let sent = 0; sent < count; sent += SLICE) {
     for (let index = sent; index < sent + SLICE; index++) loaded.send(index % ACTORS);
     while (handled - from < sent + SLICE) await turn();
   }
+}
+
+async function flat(loaded: Loaded, count: number): Promise<void> {
+  const before = process.cpuUsage();
+  await sendAll(loaded, count);
   await loaded.quiet();
+  notifyCpu(before);
+}
+
+async function batch(loaded: Loaded, count: number): Promise<void> {
+  await sendAll(loaded, count);
+  notifyCpu();
+}
+
+function notifyCpu(before?: NodeJS.CpuUsage): void {
   const { user, system } = process.cpuUsage(before);
   notify({ cpuSeconds: (user + system) / 1e6 });
 }
@@ -164,6 +178,7 @@ if (import.meta.main) {
   for await (const line of createInterface(process.stdin)) {
     const [command, value] = line.split(' ');
     if (command === 'flat') await flat(loaded, Number(value));
+    if (command === 'batch') await batch(loaded, Number(value));
     if (command === 'pace') pace(loaded, Number(value));
   }
   process.exit();

@@ -11,8 +11,10 @@ import type { Who } from './load.ts';
 const PROGRAM = fileURLToPath(new URL('load.ts', import.meta.url));
 
 /** Resolves when its actors run. */
-export async function startProgram(who: Who) {
-  const child = spawn(process.execPath, [PROGRAM, who], { stdio: ['pipe', 'pipe', 'inherit'] });
+export async function startProgram(who: Who, nodeFlags: readonly string[] = []) {
+  const child = spawn(process.execPath, [...nodeFlags, PROGRAM, who], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+  });
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
   const next = async <Fact>(): Promise<Fact> => {
     const { value, done } = await lines.next();
@@ -24,10 +26,16 @@ export async function startProgram(who: Who) {
   const send = (line: string): void => void child.stdin.write(`${line}\n`);
   return {
     url,
+    pid: child.pid,
     send,
     /** What so many events take, sent as fast as they are handled, until who looks was told of them. */
     cpuSeconds: async (count) => {
       send(`flat ${count}`);
+      return (await next<{ cpuSeconds: number }>()).cpuSeconds;
+    },
+    /** Handles `count` events, and returns the CPU seconds of all threads since the process started. */
+    runBatch: async (count: number) => {
+      send(`batch ${count}`);
       return (await next<{ cpuSeconds: number }>()).cpuSeconds;
     },
     [Symbol.asyncDispose]: async () => {
