@@ -6,7 +6,7 @@ import type { Tree } from '../../../supervisor/index.ts';
 import { liveError } from './errors.ts';
 import type { Frame } from './live.types.ts';
 import { changeAlike, diff, reusing } from './patch.ts';
-import { isAllowed, notAllowed, viewFor, type Viewing } from './view.ts';
+import { authorOf, hasCollection, isAllowed, notAllowed, viewFor, type Viewing } from './view.ts';
 
 /** Commits that follow each other more closely than this are shown together. */
 const FRAME_MS = 50;
@@ -31,6 +31,7 @@ interface Host extends Viewing {
   /** Resolves after the first call of `setSuspended`, or when the journal has failed. */
   watchSuspension(): Promise<void>;
   onViewError(error: unknown): void;
+  onCollectionLost(): void;
   /** Also called when the tree stops. */
   onDeleted(): void;
   onClose(): void;
@@ -90,12 +91,13 @@ export class Audience {
 
     const state = this.#orRefuse(() => {
       const shown = this.#shownTo(user);
-      return shown && JSON.stringify(stateOf(shown));
+      return shown && this.#toJson(stateOf(shown));
     });
     if (!this.#end) this.#host.enter(user, everyMs)?.();
 
     const digest = hash('sha256', state, 'base64url').slice(0, 22);
-    const head = JSON.stringify({ rev: this.#rev, digest, isLast: this.#end && true });
+    const author = authorOf(user);
+    const head = JSON.stringify({ rev: this.#rev, author, digest, isLast: this.#end && true });
     return `data: ${head.slice(0, -1)},${digest === seen ? '"changes":[]' : `"state":${state}`}}\n\n`;
   }
 
@@ -253,11 +255,17 @@ export class Audience {
     const rev = this.#rev;
     const frame: Frame = from
       ? { rev, changes: diff(stateOf(from), stateOf(to), watcher.maySplice), isLast }
-      : { rev, state: stateOf(to), isLast };
+      : { rev, author: authorOf(watcher.user), state: stateOf(to), isLast };
     // `node:http` would wrap any other array in a Buffer for each client.
-    const bytes = Buffer.from(encoder.encode(`data: ${JSON.stringify(frame)}\n\n`).buffer);
+    const bytes = Buffer.from(encoder.encode(`data: ${this.#toJson(frame)}\n\n`).buffer);
     if (from) this.#lastFrames.set(watcher.maySplice, { from, to, bytes });
     return bytes;
+  }
+
+  #toJson(value: object): string {
+    const json = JSON.stringify(value);
+    if (json.includes('{}') && hasCollection(value)) this.#host.onCollectionLost();
+    return json;
   }
 
   #shownTo(user: unknown): Shown | undefined {

@@ -109,6 +109,7 @@ export function connect(
   let shownState: unknown;
   let queue: Promise<unknown> = Promise.resolve();
   let queued = 0;
+  let failedPosts = 0;
   let snapshot = snapshotOf({ connection: 'connecting', status: 'active', rev: 0 });
 
   const isOver = (): boolean => snapshot.connection === 'closed';
@@ -188,7 +189,11 @@ export function connect(
   }
 
   /** Repeats the request with the same key until the server has answered it. */
-  async function post(body: string, leftMs: () => number): Promise<Receipt> {
+  async function post(
+    body: string,
+    leftMs: () => number,
+    authorHeader: () => object,
+  ): Promise<Receipt> {
     if (leftMs() <= 0) throw failure('MESH_ERR_LIVE_NOT_SENT', 'The event was not sent in time.');
     // `randomUUID` is missing on pages that are not served over HTTPS.
     const key = crypto.getRandomValues(new Uint32Array(4)).join('-');
@@ -196,8 +201,10 @@ export function connect(
     let mayBeApplied = false;
 
     for (let tries = 0; leftMs() > 0; await sleep(Math.min(backoffMs(tries++), leftMs()))) {
-      const { response, answer } = await postOnce({ method: 'POST', body, headers }, leftMs());
+      const init = { method: 'POST', body, headers: { ...headers, ...authorHeader() } };
+      const { response, answer } = await postOnce(init, leftMs());
       if (typeof answer?.isHandled === 'boolean') return answer as Receipt;
+      failedPosts++;
 
       const isCutOff = response?.ok && !answer && !isForeign(response, 'application/json');
       if (!response || isCutOff || isTemporary(response.status)) {
@@ -234,13 +241,29 @@ export function connect(
       check();
     });
 
+  /**
+   * Someone else may sign in while a failure delays an event, so such an event names its author. Other
+   * events do not, because the stream may be older than the session. `Accept` needs no CORS setting.
+   */
+  function rememberAuthor(): () => object {
+    const author = feed?.author;
+    const failedBefore = failedPosts;
+    return () =>
+      author && failedPosts > failedBefore
+        ? { accept: `*/*, application/json;author=${author}` }
+        : {};
+  }
+
   async function send(event: unknown): Promise<{ isHandled: boolean; isBehind?: true }> {
     const body = JSON.stringify(event);
     const endsMs = performance.now() + timeoutMs;
     if (queued === QUEUE_MAX)
       throw failure('MESH_ERR_LIVE_NOT_SENT', `${QUEUE_MAX} events are already waiting.`);
+
+    const leftMs = (): number => Math.max(0, endsMs - performance.now());
+    const authorHeader = rememberAuthor();
     queued++;
-    const sent = queue.then(() => post(body, () => Math.max(0, endsMs - performance.now())));
+    const sent = queue.then(() => post(body, leftMs, authorHeader));
     queue = Promise.allSettled([sent]).then(() => queued--);
     const { isHandled, rev } = await sent;
     return (await shown(rev)) ? { isHandled } : { isHandled, isBehind: true };

@@ -1,6 +1,6 @@
 /** Keeps one ref up to date. A poll is a stream that ends after its first frame. */
 import type { Frame, Refusal } from './live.types.ts';
-import { apply, reusing } from './patch.ts';
+import { apply, copyForPage, reusing } from './patch.ts';
 import { budgetFor, isCrossOrigin, isHidden, type Follower } from './stream-budget.ts';
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
@@ -48,6 +48,8 @@ type Outcome = 'ended' | 'broken' | Refusal;
 export class Feed implements Follower {
   mayStream = false;
   isStreaming = false;
+  /** Identifies the user whose view is shown. */
+  author: string | undefined;
   readonly #budget: ReturnType<typeof budgetFor>;
   readonly #url: string;
   readonly #fetch: Fetch;
@@ -178,11 +180,12 @@ export class Feed implements Follower {
   #receive(frame: Frame): void {
     this.#failures = 0;
     this.#rev = frame.rev;
+    if (frame.state || frame.digest) this.author = frame.author;
     this.#digest = frame.digest ?? '';
     this.#state = frame.state
       ? reusing(this.#state, frame.state)
       : frame.changes?.reduce((state, change) => apply(state, change), this.#state);
-    this.#listener.onState(this.#state, frame);
+    this.#listener.onState(copyForPage(this.#state, 'state' in frame), frame);
   }
 
   #endAttempt(): void {

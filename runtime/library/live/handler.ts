@@ -11,7 +11,7 @@ import { postedEvent } from './posted-event.ts';
 import { Presence } from './presence.ts';
 import { watchSuspensions } from './suspensions.ts';
 import { checkView, warnDeployment } from './view-check.ts';
-import { isAllowed, notAllowed } from './view.ts';
+import { authorOf, isAllowed, notAllowed } from './view.ts';
 
 /** Longer than the default lease, so that one request outlasts a failover. */
 const APPLY_MS = 20_000;
@@ -19,6 +19,7 @@ const RECHECK_MS = 300_000;
 /** Only a renewal shows that a client has vanished without closing its connection. */
 const PRESENCE_RECHECK_MS = 60_000;
 const POLL = /;\s*poll=(\d+);\s*rev=(\d+);\s*seen=([\w-]+)/;
+const AUTHOR = /;\s*author=([\w-]+)/;
 const IDEMPOTENCY_KEY = /^[ -~]{1,200}$/;
 const STREAM_HEADERS = {
   'content-type': 'text/event-stream',
@@ -42,6 +43,7 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
   const watchSuspension = watchSuspensions(parts, audiences);
   const prefixes = new Set<string>();
   let hasViewFailed = false;
+  let hasLostCollection = false;
 
   if (parts.checkRelease || isOnTrial())
     warnDeployment(() => checkView(tree, supervisor, options), logger);
@@ -59,6 +61,12 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
     hasViewFailed = true;
   }
 
+  function onCollectionLost(): void {
+    const message = `The view of ${supervisor} contains a Map or a Set, which clients receive as {}. Return \`[...set]\` or \`Object.fromEntries(map)\` from \`view\`.`;
+    if (!hasLostCollection) logger?.({ level: 'error', message });
+    hasLostCollection = true;
+  }
+
   async function follow(path: string, user: unknown, request: Request): Promise<Response> {
     const key = path.slice(supervisor.length + 1);
     const audience =
@@ -71,6 +79,7 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
         enter: (visitor, pollMs) => presence?.enter(key, visitor, pollMs),
         watchSuspension: () => watchSuspension(path),
         onViewError: (error) => onViewError(path, error),
+        onCollectionLost,
         onDeleted: () => presence?.forget(key),
         onClose: () => audiences.delete(path),
       });
@@ -83,9 +92,12 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
 
   async function maySend(path: string, user: unknown, id: string): Promise<boolean> {
     const snapshot = (await tree.read(path)) ?? tree.actor(path).getSnapshot();
-    if (isAllowed(options, (snapshot as { context?: unknown }).context, user)) return true;
+    const { context } = snapshot as { context?: unknown };
+    return isAllowed(options, context, user) || wasAccepted(path, id);
+  }
 
-    // The retry of an event that was accepted earlier still gets its receipt.
+  /** The retry of an event that was accepted earlier still gets its receipt. */
+  async function wasAccepted(path: string, id: string): Promise<boolean> {
     const [earlier] = await store.outcomes([{ path: toStored(path), id: JSON.stringify(id) }]);
     return earlier !== undefined && earlier.state !== 'unknown';
   }
@@ -101,6 +113,10 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
     const event = { ...(await postedEvent(request, options.events)), user };
     // The prefix keeps clients from using up the ids of the server's own events.
     const how = { id: `client:${id}`, until: 'applied', timeoutMs: APPLY_MS } as const;
+
+    const author = AUTHOR.exec(request.headers.get('accept') ?? '')?.[1];
+    if (author && author !== authorOf(user) && !(await wasAccepted(path, how.id)))
+      return refusal(403, 'Another user has signed in since the event was sent.');
     if (allow && !(await maySend(path, user, how.id))) throw notAllowed();
 
     // An owner with an older library does not say whether a transition took the event.

@@ -72,6 +72,8 @@ export interface Exposed<Event = EventObject, View = unknown, State = Chart, Use
 /** The data of one server-sent event: the whole state at first, and then its changes. */
 export interface Frame {
   readonly rev: number;
+  /** Identifies the user, in a response's first frame. The client names it when it sends an event late. */
+  readonly author?: string | undefined;
   readonly state?: object;
   readonly changes?: readonly Change[];
   /** Set if the actor has finished, so that the client does not reconnect. */

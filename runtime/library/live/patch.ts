@@ -13,8 +13,11 @@ const SPLICED_MIN = 8;
 /** How many inserted or deleted items are recognized between two other changes. */
 const SHIFT_MAX = 32;
 
+/** Includes objects without a prototype, such as the result of `Object.groupBy`. */
 const isPlain = (value: unknown): value is Fields =>
-  typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype;
+  typeof value === 'object' &&
+  value !== null &&
+  (Object.getPrototypeOf(value) ?? Object.prototype) === Object.prototype;
 
 const own = (of: unknown, key: Key): unknown =>
   Object.hasOwn(of as Fields, key) ? (of as Fields)[key] : undefined;
@@ -34,10 +37,18 @@ function isEqual(before: unknown, after: unknown): boolean {
     return a.length === b.length && a.findIndex((item, at) => !isEqual(item, b[at])) < 0;
   if (!isPlain(a) || !isPlain(b)) return false;
   const keys = Object.keys(a);
-  return (
-    keys.length === Object.keys(b).length &&
-    keys.every((key) => Object.hasOwn(b, key) && isEqual(a[key], b[key]))
-  );
+  return hasItems(keys, Object.keys(b)) && keys.every((key) => isEqual(a[key], b[key]));
+}
+
+/**
+ * Whether setting and removing fields of `a` gives the key order of `b`. An undefined field counts as
+ * present, so that filling in an optional field does not resend its siblings.
+ */
+function keepsOrder(a: Fields, b: Fields): boolean {
+  const keys = Object.keys(b);
+  if (hasItems(keys, Object.keys(a))) return true;
+  const patchedKeys = Object.keys({ ...a, ...b }).filter((key) => Object.hasOwn(b, key));
+  return hasItems(keys, patchedKeys);
 }
 
 /** Returns where the common start of two sequences ends, and where their common end starts in each. */
@@ -110,7 +121,7 @@ export function diff(
       if (changes.length > 4 + a.length / 2) return [[path, '=', b]];
     }
     if (b.length > a.length) changes.push([path, '+', b.slice(a.length)]);
-  } else if (isPlain(a) && isPlain(b)) {
+  } else if (isPlain(a) && isPlain(b) && keepsOrder(a, b)) {
     for (const key of Object.keys(b)) compare(key, own(a, key), b[key]);
     for (const key of Object.keys(a)) if (!Object.hasOwn(b, key)) compare(key, a[key], undefined);
   } else changes.push([path, '=', b]);
@@ -123,12 +134,16 @@ export function diff(
  */
 export function changeAlike(a: unknown, b: unknown, c: unknown, d: unknown): boolean {
   if (!isPlain(a) || !isPlain(b) || !isPlain(c) || !isPlain(d)) return false;
-  for (const fields of [a, b, c, d])
-    for (const key in fields) {
-      const isAlike =
-        a[key] === b[key] ? c[key] === d[key] : a[key] === c[key] && b[key] === d[key];
-      if (!isAlike || key === 'toJSON') return false;
-    }
+  // A reordered object is sent whole, with the fields that only one user may see.
+  const [before, after] = [Object.keys(a), Object.keys(b)];
+  if (!hasItems(before, Object.keys(c)) || !hasItems(after, Object.keys(d))) return false;
+  const hasSameKeys = hasItems(before, after);
+  if (!hasSameKeys && !keepsOrder(a, b)) return false;
+
+  for (const key of hasSameKeys ? before : [...before, ...after]) {
+    const isAlike = a[key] === b[key] ? c[key] === d[key] : a[key] === c[key] && b[key] === d[key];
+    if (!isAlike || key === 'toJSON') return false;
+  }
   return true;
 }
 
@@ -146,7 +161,7 @@ export function reusing(before: unknown, after: unknown): unknown {
     const items = after.map((item, at) => reusing(before[at], item));
     return hasItems(before, items) ? before : items;
   }
-  if (!isPlain(before) || !isPlain(after)) return after;
+  if (!isPlain(before) || !isPlain(after) || !Object.getPrototypeOf(after)) return after;
 
   const keys = Object.keys(after);
   const values = keys.map((key) => reusing(own(before, key), after[key]));
@@ -163,10 +178,29 @@ export function apply(value: unknown, change: Change, depth = 0): unknown {
     const [at, deleted, inserted] = given as Splice;
     return sequence.slice(0, at).concat(inserted, sequence.slice(at + deleted));
   }
-  if (key === undefined) return how === '+' ? sequence.concat(given) : given;
+  if (key === undefined) return how === '+' ? sequence.concat(given) : reusing(value, given);
   const inner = apply(own(value, key), change, depth + 1);
   if (Array.isArray(value)) return value.with(key as number, inner);
   const copy = { ...(value as Fields), [key]: inner };
   if (inner === undefined) delete copy[key];
+  return copy;
+}
+
+const copies = new WeakMap<object, object>();
+
+/**
+ * Returns a copy of parsed JSON that a page can sort or edit without affecting what `apply` works on.
+ * An unchanged part keeps its copy. With `undoesEdits`, it does so only if the copy is unchanged too.
+ */
+export function copyForPage(value: unknown, undoesEdits: boolean): unknown {
+  if (typeof value !== 'object' || value === null) return value;
+  const earlier = copies.get(value);
+  if (earlier && (!undoesEdits || isEqual(earlier, value))) return earlier;
+
+  const copyOf = (item: unknown): unknown => copyForPage(item, undoesEdits);
+  const copy = Array.isArray(value)
+    ? value.map(copyOf)
+    : Object.fromEntries(Object.entries(value).map(([key, item]) => [key, copyOf(item)]));
+  copies.set(value, copy);
   return copy;
 }

@@ -1,4 +1,5 @@
-/** Calls the app's `allow` and `view`. */
+/** Decides who a user is, and what the user may see. */
+import { hash } from 'node:crypto';
 import { liveError } from './errors.ts';
 import type { ExposeOptions } from './live.types.ts';
 
@@ -15,6 +16,19 @@ export const isAllowed = ({ allow }: Viewing, context: unknown, user: unknown): 
 
 export const viewFor = ({ view }: Viewing, context: unknown, user: unknown): unknown =>
   context === undefined ? undefined : synchronous('view', view(context, user));
+
+/** Undefined for an object without an `id`, whose other fields may change within one session. */
+export function authorOf(user: unknown): string | undefined {
+  const { id = user } = user as { id?: unknown };
+  if (typeof id !== 'string' && typeof id !== 'number') return undefined;
+  return hash('sha256', `author/${id}`, 'base64url').slice(0, 22);
+}
+
+/** Whether a value contains a `Map` or a `Set` that JSON turns into `{}`. */
+export function hasCollection(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null || 'toJSON' in value) return false;
+  return value instanceof Map || value instanceof Set || Object.values(value).some(hasCollection);
+}
 
 function synchronous(option: string, result: unknown): unknown {
   if (!(result instanceof Promise)) return result;

@@ -144,3 +144,41 @@ describe('connect', () => {
     expect(fetch).toHaveBeenCalledTimes(3);
   });
 });
+
+it('changes the right item after the page has sorted its snapshot in place', async () => {
+  await using rooms = await startRooms({
+    view: ({ list }) => ({ list: [{ n: list.length }, { n: 9 }] }),
+  });
+  const ref = rooms.follow('/1?user=ann');
+  await ref.send(add(1));
+  const [unchanged] = ref.getSnapshot().context.list.reverse();
+  await ref.send(add(2));
+  expect(ref.numbers()).toEqual([2, 9]);
+  expect(ref.getSnapshot().context.list[1]).toBe(unchanged);
+
+  unchanged.n = 0;
+  ref.reconnect();
+  await until(() => ref.numbers()[1] === 9);
+});
+
+it.each([
+  ['bob', 'request', [403, 403], [3]],
+  ['bob', 'answer', [true, 403], [1, 3]],
+  ['ann', 'request', [true, true], [1, 2, 3]],
+])('keeps the author if %s signs in after a lost %s', async (id, lost, outcomes, numbers) => {
+  let user = { id: 'ann' };
+  await using rooms = await startRooms({ user: () => user });
+  const fetch = vi.fn(rooms.request);
+  const ref = rooms.follow('/1', { fetch });
+  await until(() => connectionOf(ref) === 'live');
+  fetch.mockImplementationOnce(async (...all) => {
+    if (lost === 'answer') await rooms.request(...all);
+    user = { id, role: 'admin' };
+    throw new TypeError('lost');
+  });
+
+  const results = await Promise.allSettled([ref.send(add(1)), ref.send(add(2))]);
+  expect(results.map(({ value, reason }) => value?.isHandled ?? reason.status)).toEqual(outcomes);
+  await ref.send(add(3));
+  expect(ref.numbers()).toEqual(numbers);
+});

@@ -306,11 +306,11 @@ it('answers a poll without a query, and without the state that the client has', 
       (await (await rooms.request(`/1?user=${user}`, { headers })).text()).slice(5),
     );
   };
-  const { digest, state } = await poll('ann', 0);
+  const { author, digest, state } = await poll('ann', 0);
   expect(state).toMatchObject({ version: 'b', context: { list: [] } });
 
   const read = vi.spyOn(rooms.tree, 'read');
-  expect(await poll('ann', digest)).toEqual({ rev: 0, digest, changes: [] });
+  expect(await poll('ann', digest)).toEqual({ rev: 0, author, digest, changes: [] });
   expect((await poll('boss', digest)).state.context.secret).toBe('hidden');
   await rooms.post(1, add(1));
   expect((await poll('ann', digest)).state.context.list).toHaveLength(1);
@@ -340,4 +340,17 @@ describe('keyed', () => {
       children: [{ id: 'a', logic, shutdown: 9, resume }],
     });
   });
+});
+
+it.each([
+  ['text/event-stream', new Set([1])],
+  ['text/event-stream;poll=600;rev=0;seen=0', new Map([[1, 2]])],
+])('warns once of a collection that JSON drops from %s', async (accept, labels) => {
+  await using rooms = await startRooms({ view: (_, user) => [user === 'boss' ? { labels } : {}] });
+  const counts = [];
+  for (const user of ['ann', 'boss', 'boss']) {
+    await (await rooms.request(`/1?user=${user}`, { headers: { accept } })).body.cancel();
+    counts.push(rooms.logs.filter((line) => line.includes('Map')).length);
+  }
+  expect(counts).toEqual([0, 1, 1]);
 });

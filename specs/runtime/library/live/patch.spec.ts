@@ -105,3 +105,30 @@ it('`changeAlike` is true only for pairs that have the same changes', () => {
   fc.assert(property, { numRuns: 1000 });
   expect(changeAlike({ a: 1, b: 1 }, { a: 1, b: 2 }, { a: 7, b: 1 }, { a: 7, b: 2 })).toBe(true);
 });
+
+it('`diff` keeps the order of keys', () => {
+  const inList = (item) => [item, ...Array(9).fill(0)];
+  for (const next of [
+    { b: 2, a: 1 },
+    { c: 3, a: 1, b: 2 },
+  ])
+    for (const wrap of [(view) => ({ view }), inList]) {
+      const [before, after] = [{ a: 1, b: 2 }, next].map(wrap);
+      const changed = diff(before, after, true).reduce((all, one) => apply(all, one), before);
+      expect(JSON.stringify(changed)).toBe(JSON.stringify(after));
+    }
+  expect(diff({ 2: 0, a: 0 }, { 1: 0, 2: 0, b: 0 })).toHaveLength(3);
+});
+
+it('`changeAlike` never shares a reordered view, which includes its private fields', () => {
+  const views = ['ann', 'bob'].flatMap((own) => [
+    { n: 1, own },
+    { own, n: 1 },
+  ]);
+  expect(changeAlike(...views)).toBe(false);
+});
+
+it('`diff` sends only the change in a result of `Object.groupBy`', () => {
+  const grouped = (...list) => Object.groupBy(list, () => 'todo');
+  expect(diff(grouped(1), grouped(1, 2))).toEqual([[['todo'], '+', [2]]]);
+});
