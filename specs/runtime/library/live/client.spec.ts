@@ -151,7 +151,9 @@ it('changes the right item after the page has sorted its snapshot in place', asy
   });
   const ref = rooms.follow('/1?user=ann');
   await ref.send(add(1));
-  const [unchanged] = ref.getSnapshot().context.list.reverse();
+  const { list } = ref.getSnapshot().context;
+  list.reverse();
+  const [unchanged] = list;
   await ref.send(add(2));
   expect(ref.numbers()).toEqual([2, 9]);
   expect(ref.getSnapshot().context.list[1]).toBe(unchanged);
