@@ -26,6 +26,7 @@ import {
   type Wait,
 } from './chart.ts';
 import { INIT, needsEvent } from './eventless.ts';
+import { newFields, type Fields } from './new-fields.ts';
 import { releaseOf } from './release.ts';
 import { entryOf, renamedOf, type Renamed } from './renamed.ts';
 import { isMachine } from '../../xstate/shape.ts';
@@ -52,6 +53,8 @@ export interface Fitted {
 }
 
 interface FitOptions {
+  /** The actor's path, which ends with its `self.id`. */
+  readonly path?: string;
   /**
    * The record is from an earlier version of this library, and does not show that the machine has
    * changed. No `always` is evaluated, as after a plain restart.
@@ -116,7 +119,8 @@ interface FitTarget {
   /** The machine's old and new ID paths. */
   readonly from: readonly string[];
   readonly to: readonly string[];
-  readonly input: () => unknown;
+  /** `unstored` replaces the input of a spawned child, or the event that began an invocation. */
+  readonly input: (unstored?: unknown) => unknown;
 }
 
 const CHILD_EVENT = /^(xstate\.(?:done\.actor|error\.actor|snapshot)\.)(.*)/s;
@@ -171,6 +175,7 @@ class MachineFit {
   readonly #target: FitTarget;
   readonly #machine: AnyStateMachine;
   readonly #renamed: Renamed;
+  readonly #self: typeof NO_ACTOR;
   /** Keyed by old ID. */
   readonly #children: Map<string, SavedChild>;
   /** Maps old IDs to new ones, or to null for a wait or child that is stopped. */
@@ -187,6 +192,7 @@ class MachineFit {
     this.#target = target;
     this.#machine = target.machine;
     this.#renamed = renamedOf(target.machine) ?? {};
+    this.#self = { ...NO_ACTOR, id: target.to.at(-1) ?? result.path?.split('/').at(-1) ?? '' };
     this.#children = new Map(Object.entries(target.saved.children ?? {}));
     this.#ids = new Map(Object.entries(this.#renamed.ids ?? {}));
     const { deadlines = [], mail: unread = [] } = result.stored;
@@ -537,24 +543,40 @@ class MachineFit {
     // Every fingerprint covers the context fields of the top machine.
     if (isUpgrade && stored.release !== undefined && this.#target.to.length === 0) return {};
 
-    const { context } = this.#machine.config as { readonly context?: unknown };
-    // A child's input is not stored, but an empty input still yields the fields that do not depend
-    // on it.
-    const inputs = [this.#target.input, ...(this.#target.to.length > 0 ? [() => ({})] : [])];
-    for (const input of inputs)
-      try {
-        // Do not spawn actors just to read the defaults.
-        const initial: unknown =
-          typeof context === 'function' ? context({ input: input(), spawn: () => {} }) : context;
-        return Object.fromEntries(
-          Object.entries(initial ?? {}).filter(
-            ([, value]) => value !== undefined && !Number.isNaN(value),
-          ),
-        );
-      } catch {
-        // The context needs more than this input, so the actor keeps only its existing fields.
-      }
-    return {};
+    const { to, input } = this.#target;
+    const initial = to.length === 0 ? this.#initialContext(input) : this.#newFieldsOfChild();
+    return Object.fromEntries(
+      Object.entries(initial ?? {}).filter(
+        ([, value]) => value !== undefined && value !== this.#self && !Number.isNaN(value),
+      ),
+    );
+  }
+
+  #newFieldsOfChild(): Fields | undefined {
+    const { input, saved } = this.#target;
+    const fieldsFor = (inputOf: (unstored: unknown) => unknown) =>
+      newFields((unstored) => this.#initialContext(() => inputOf(unstored)), saved.context ?? {});
+    // An invocation's `input` may reject every event but the real one.
+    const fields = fieldsFor(input) ?? fieldsFor((unstored) => unstored);
+
+    if (fields?.unknown.length && saved.status === 'active' && !this.#result.isUpgrade)
+      this.#ambiguous(
+        `its input is not stored, so \`migrate\` must add ${fields.unknown.join(', ')} to its context`,
+      );
+    return fields?.values;
+  }
+
+  #initialContext(input: () => unknown): Fields | undefined {
+    const { context = {} } = this.#machine.config as { readonly context?: unknown };
+    if (typeof context !== 'function') return context as Fields;
+
+    try {
+      // Do not spawn actors just to read the defaults.
+      return context({ input: input(), self: this.#self, spawn: () => {} }) as Fields;
+    } catch {
+      // The context needs more than this input.
+      return undefined;
+    }
   }
 
   #moveDeadlines(): void {
@@ -638,7 +660,10 @@ class MachineFit {
           machine: logic,
           before: before.children?.[old]?.snapshot ?? child.snapshot,
           saved: child.snapshot,
-          input: () => evaluate(invocation?.input, context),
+          input: (unstored) =>
+            invocation
+              ? evaluate(invocation.input, context, { event: unstored, self: this.#self })
+              : unstored,
         }).run()
       : child.snapshot;
 
@@ -673,9 +698,14 @@ const describe = ({ kind, id }: Pick<Wait, 'kind' | 'id'>, src?: string): string
   `${kind} ${id}${src === undefined || INLINE.test(src) ? '' : ` (${src})`}`;
 
 /** Computes an `input` or a delay. */
-const evaluate = (expression: unknown, context: object): unknown =>
+const evaluate = (expression: unknown, context: object, known?: object): unknown =>
   typeof expression === 'function'
-    ? expression({ context: withRefs(context, () => NO_ACTOR), event: INIT, self: NO_ACTOR })
+    ? expression({
+        context: withRefs(context, () => NO_ACTOR),
+        event: INIT,
+        self: NO_ACTOR,
+        ...known,
+      })
     : expression;
 
 /** Replaces the references to children that XState has written into a context. */

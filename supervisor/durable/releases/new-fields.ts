@@ -1,0 +1,86 @@
+/**
+ * Finds the initial values of a child machine's new context fields. A child's input is not stored, so
+ * its context function runs with stand-ins, which show the fields that depend on the input.
+ */
+
+export type Fields = Readonly<Record<string, unknown>>;
+
+/** Computes the initial context from a value that was not stored. Returns undefined if that throws. */
+type Initialize = (unstored: unknown) => Fields | undefined;
+
+interface NewFields {
+  readonly values: Fields;
+  /** The new fields that only the real input could give. */
+  readonly unknown: readonly string[];
+}
+
+/** A stand-in converts to one of these. They are small, because one may become the length of a list. */
+const LOW = 0;
+const HIGH = 5_000;
+
+/** An optional part of the input counts as absent, because the old release rarely knew it. */
+export function newFields(initialize: Initialize, stored: object): NewFields | undefined {
+  const readKeys = new Set<PropertyKey>();
+  const low = initialize(standIn(LOW, (key) => (readKeys.add(key), false)));
+  if (low && Object.keys(low).every((name) => name in stored)) return { values: {}, unknown: [] };
+
+  const high = initialize(standIn(HIGH));
+  // A time or a random ID differs even for the same input.
+  const lowAgain = initialize(standIn(LOW));
+  const initial = initialize(undefined) ?? withLeastInput(initialize, readKeys);
+  if (!initial) return undefined;
+
+  const values: Record<string, unknown> = {};
+  const unknown: string[] = [];
+  for (const [name, value] of Object.entries(initial)) {
+    if (name in stored || value === undefined) continue;
+    const lowText = textOf(low?.[name]);
+    const isComputed = lowText !== textOf(high?.[name]) && lowText === textOf(lowAgain?.[name]);
+    if (isComputed || textOf(value).includes(NOT_DATA)) unknown.push(name);
+    else values[name] = value;
+  }
+  return { values, unknown };
+}
+
+/** Leaves out each part of the input that the function can do without. */
+function withLeastInput(initialize: Initialize, keys: Iterable<PropertyKey>): Fields | undefined {
+  const absent = new Set<PropertyKey>();
+  const input = standIn(LOW, (key) => absent.has(key));
+  for (const key of keys) {
+    absent.add(key);
+    if (!initialize(input)) absent.delete(key);
+  }
+  // A schema may reject a stand-in, but accept an empty object.
+  return initialize(input) ?? initialize({});
+}
+
+/** Ends a loop such as `while (input.queue.pop())`. */
+const READS_MAX = 10_000;
+
+/** Returns a value that allows any use. */
+function standIn(number: number, isAbsent?: (key: PropertyKey) => boolean): unknown {
+  let reads = 0;
+  const read = (key: PropertyKey): unknown => {
+    if (++reads > READS_MAX) throw new RangeError('A loop over a stand-in does not end.');
+    if (key === Symbol.toPrimitive) return () => number;
+    return key === Symbol.iterator ? () => [part].values() : part;
+  };
+
+  const part: unknown = new Proxy(() => part, { get: (_, key) => read(key) });
+  return new Proxy(() => part, { get: (_, key) => (isAbsent?.(key) ? undefined : read(key)) });
+}
+
+const NOT_DATA = '(mesh.notData)';
+
+function textOf(value: unknown): string {
+  try {
+    return JSON.stringify([value], (_, item: unknown) => {
+      if (item instanceof Map || item instanceof Set) return [...item];
+      if (typeof item === 'bigint') return String(item);
+      return typeof item === 'function' ? NOT_DATA : item;
+    });
+  } catch {
+    // The value has a cycle.
+    return NOT_DATA;
+  }
+}
