@@ -1,7 +1,7 @@
 /** The stored form of an entry in an actor's event log, and of a message's sender. */
 import type { AnyEventObject, EventObject } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { SECRET_NAME, isHarmless, redactField } from '../../../machines/kernel/secret-fields.ts';
+import { isHarmless, isSecretEvent, redactField } from '../../../machines/kernel/secret-fields.ts';
 import { SECRET, withoutCredentials, withoutPasswords } from '../../../machines/kernel/secrets.ts';
 import { catchingRejection } from '../../callbacks.ts';
 import { storedLabel } from '../../durable/state-label.ts';
@@ -72,7 +72,7 @@ function withoutSecrets(value: unknown, budget: { left: number }, depth = 0): un
 function payloadOf({ log }: Kind, { event, sourceName = '' }: Step): string | undefined {
   try {
     const { type, replyTo: _, ...fields } = event;
-    if (SECRET_NAME.test(`${type} ${sourceName}`) && !type.startsWith('xstate.error.'))
+    if (isSecretEvent(`${type} ${sourceName}`) && !type.startsWith('xstate.error.'))
       for (const key in fields) if (!isHarmless(key, fields[key])) fields[key] = SECRET;
     if (typeof fields['error'] === 'string') fields['error'] = withoutCredentials(fields['error']);
 

@@ -1,5 +1,10 @@
 /** Prepares contexts and events for display by redacting secrets and limiting depth and length. */
-import { SECRET_NAME, isHarmless, redactField } from '../../../../machines/kernel/secret-fields.ts';
+import {
+  SECRET_NAME,
+  isHarmless,
+  isSecretEvent,
+  redactField,
+} from '../../../../machines/kernel/secret-fields.ts';
 import { SECRET, withoutPasswords } from '../../../../machines/kernel/secrets.ts';
 import type { Json } from '../ui/wire.types.ts';
 
@@ -48,7 +53,7 @@ export function payloadOf(event: { readonly type: string }, name = event.type): 
       const value = (event as Readonly<Record<string, unknown>>)[key];
       if (value === undefined) continue;
       const isHidden =
-        !isHarmless(key, value) && SECRET_NAME.test(name) && !type.startsWith('xstate.error.');
+        !isHarmless(key, value) && isSecretEvent(name) && !type.startsWith('xstate.error.');
       const json = JSON.stringify(isHidden ? SECRET : showField(key, value, 0, budget));
       const bare = json.includes('"(') ? json.replaceAll(QUOTED_KIND, '$1') : json;
       text += `${text && ', '}${withoutPasswords(key)}: ${bare}`;

@@ -94,6 +94,8 @@ describe('payloadOf', () => {
     ],
     [{ type: 'xstate.done.actor.a', actorId: 'a', output: undefined }, 'done(wait)', ''],
     [{ type: 'xstate.done.actor.a', output: 'x' }, 'done(fetchToken)', 'output: (secret)'],
+    [{ type: 'share', guest: 'bob', share: 'x' }, 'share', 'guest: "bob", share: (secret)'],
+    [{ type: 'keyShare', value: 'x' }, 'keyShare', 'value: (secret)'],
     [{ type: 'say', text: 'x'.repeat(999) }, 'say', `text: "${'x'.repeat(293)}…`],
   ])('gives one short line without secrets: %#', (event, name, text) => {
     expect(payloadOf(event, name)).toBe(text);
