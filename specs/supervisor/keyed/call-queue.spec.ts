@@ -1,4 +1,5 @@
 import { describe, expect, it, vi } from 'vitest';
+import { fromPromise, setup } from 'xstate';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { keyed } from '../../../runtime/actors.ts';
 import { HOUR, billing, fail, startBilling } from '../../support/billing.ts';
@@ -175,6 +176,23 @@ describe('waiting calls', () => {
     await world.run(2000);
     expect(next.attempts).toMatchObject([{ key: old.attempts[0].key, attempt: 2 }]);
     expect(world.rows('SELECT * FROM mesh_call')).toEqual([]);
+  });
+
+  it('run when a release removes their policy and keeps the machine', async () => {
+    await using world = clusterWorld();
+    const charge = vi.fn().mockRejectedValueOnce(new Error('down'));
+    const logic = setup({ actors: { charge: fromPromise(async () => charge()) } }).createMachine({
+      invoke: { src: 'charge' },
+    });
+    const first = await world.start('a', shop({ logic, calls: { charge: {} } }));
+    first.tree.send(ORDER, { type: 'pay' });
+    await world.run(400);
+    first.kill();
+    expect(charge).toHaveBeenCalledTimes(1);
+
+    await world.start('a', shop({ logic }));
+    await world.run(2000);
+    expect(charge).toHaveBeenCalledTimes(2);
   });
 
   it('get no new attempts if their suspension is lost', async () => {

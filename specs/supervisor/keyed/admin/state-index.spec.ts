@@ -85,6 +85,41 @@ it('a rename applies to counts, lists, searches and commands, and keeps records 
   expect(stored()).toEqual(before);
 });
 
+it('an actor keeps its new state name and its age when it wakes without a step', async () => {
+  await using world = clusterWorld();
+  const cluster = await storeBuilds(world);
+  await started(world, renamed);
+  const index = () => world.rows('SELECT state, since FROM mesh_state ORDER BY path');
+  const before = index();
+
+  for (const command of ['pause', 'resume', 'retry']) {
+    expect(await outcome(world, cluster[command](BUILDING))).toMatchObject({ applied: 6 });
+    expect(index()).toEqual(before);
+  }
+});
+
+it('commands, lists and counts by state wait for the first page of new names', async () => {
+  let firstPage;
+  const plant = (store) => ({
+    ...store,
+    entryTimes: async (paths) => (await firstPage?.promise, store.entryTimes(paths)),
+  });
+  await using world = clusterWorld({ plant });
+  const cluster = await storeBuilds(world);
+  firstPage = Promise.withResolvers();
+  await started(world, renamed);
+
+  const filter = { state: 'building' };
+  const results = Promise.all([
+    cluster.pause(BUILDING),
+    cluster.list(POOL, filter).then(({ length }) => length),
+    cluster.count(POOL, filter),
+  ]);
+  await world.run(200);
+  firstPage.resolve();
+  expect(await outcome(world, results)).toMatchObject([{ applied: 6 }, 6, [{ actors: 6 }]]);
+});
+
 it('a rebuilt index has the new names', async () => {
   await using world = clusterWorld();
   const cluster = await storeBuilds(world);
