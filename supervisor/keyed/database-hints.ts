@@ -11,6 +11,11 @@ export class DatabaseFailure extends Error {
   }
 }
 
+export const STATEMENT_TIMEOUT = '57014';
+
+export const isTimeout = (error: unknown): boolean =>
+  error instanceof DatabaseFailure && error.sqlStates.includes(STATEMENT_TIMEOUT);
+
 /** The texts are those of drivers, poolers and servers. The first match applies. */
 const HINTS: readonly (readonly [RegExp, string])[] = [
   [

@@ -5,7 +5,7 @@
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
 import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { Defer, Logger } from '../ports.ts';
-import { hintFor } from './database-hints.ts';
+import { hintFor, isTimeout } from './database-hints.ts';
 import { clusterError } from './errors.ts';
 import type { Kind } from './kind.ts';
 import type { ClusterStore, Message } from './store.ts';
@@ -120,7 +120,7 @@ export class Loop {
 
   /**
    * Retries a store call until it succeeds. A single failure, such as a stale connection, is not
-   * reported.
+   * reported, unless it is a timeout.
    */
   async retry<Result>(what: string, call: () => Promise<Result>): Promise<Result> {
     const { clock, logger, report } = this.#scope;
@@ -130,14 +130,16 @@ export class Loop {
         const result = await call();
         if (this.#isStopped) break;
         this.failure = undefined;
-        if (failures > 1) logger?.({ level: 'warn', message: `${what} succeeded after retrying.` });
+        if (reportedMs > -Infinity)
+          logger?.({ level: 'warn', message: `${what} succeeded after retrying.` });
         return result;
       } catch (cause) {
         if (this.#isStopped) break;
         this.failure = unavailable(what, cause);
       }
 
-      if (failures > 0 && clock.monotonicNow() - reportedMs >= REMIND_MS) {
+      const isLasting = failures > 0 || isTimeout(this.failure.cause);
+      if (isLasting && clock.monotonicNow() - reportedMs >= REMIND_MS) {
         reportedMs = clock.monotonicNow();
         report(this.failure);
       }

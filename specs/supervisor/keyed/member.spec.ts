@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { pause } from '../../../machines/kernel/clock.ts';
+import { DatabaseFailure } from '../../../supervisor/keyed/database-hints.ts';
 import { add, itemsOf, orderOf, ordersOf, shopOf, problemsOf } from '../../support/keyed/shop.ts';
 import { LEASE_MS, clusterWorld } from '../../support/keyed/world.ts';
 
@@ -107,6 +108,43 @@ describe('processes that share keyed actors', () => {
     void newer.tree.stop();
     await world.run(1);
     expect(await slotsOf(world)).toEqual([ofB, ofA]);
+  });
+
+  it('report a database that stalls without an error, but not a pause of their own', async () => {
+    let stall;
+    const plant = (store) => ({
+      ...store,
+      heartbeat: async (beat) => (await stall?.promise, store.heartbeat(beat)),
+    });
+    await using world = clusterWorld({ plant });
+    const a = await world.start('a', shop);
+
+    stall = Promise.withResolvers();
+    await world.run(LEASE_MS);
+    a.pause(10_000);
+    await world.run(11_000);
+    expect(problemsOf(a.reports)).toEqual([]);
+
+    stall.resolve();
+    stall = Promise.withResolvers();
+    await world.run(10_000);
+    expect(problemsOf(a.reports)).toEqual(['MESH_ERR_CLUSTER_UNAVAILABLE']);
+  });
+
+  it.each([
+    ['a statement that timed out', new DatabaseFailure('late', ['57014']), 1],
+    ['no lost connection', new Error('lost'), 0],
+  ])('report %s at the first failure', async (_, error, count) => {
+    const errors = [error];
+    const plant = (store) => ({
+      ...store,
+      post: (...batch) => (errors.length > 0 ? Promise.reject(errors.pop()) : store.post(...batch)),
+    });
+    await using world = clusterWorld({ plant });
+    const { tree, reports } = await world.start('a', shop);
+    tree.send(ORDER, add(1));
+    await world.run(LEASE_MS);
+    expect(problemsOf(reports)).toHaveLength(count);
   });
 
   it('evict no process during a database outage, and keep messages in order', async () => {
