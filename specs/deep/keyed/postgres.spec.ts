@@ -597,6 +597,37 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await hintAt(server.url, { statementMs: 1 })).toContain('statement_timeout');
   });
 
+  it('leave a silent server once another is the primary, but wait for a slow one', async () => {
+    await using next = await startPostgres();
+    const sockets = [];
+    let isSilent = false;
+    const proxy = createServer((socket) => {
+      sockets.push(socket.on('error', () => {}));
+      if (isSilent) return;
+      const upstream = connect(server.port, '127.0.0.1').on('error', () => {});
+      sockets.push(upstream);
+      socket.pipe(upstream).pipe(socket);
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    const url = next.url.replace('@', `@127.0.0.1:${proxy.address().port},`);
+    const failing = await connectTo(url, schema);
+    const slow = await connectTo(server.url, schema);
+    onTestFinished(async () => {
+      for (const socket of sockets) socket.destroy();
+      await Promise.all([failing.close(), slow.close(), proxy.close()]);
+    });
+    const portOf = () => failing.query('SELECT inet_server_port() AS port');
+    expect(await portOf()).toEqual([{ port: server.port }]);
+
+    isSilent = true;
+    for (const socket of sockets) socket.unpipe();
+    await Promise.all([
+      expect(portOf()).rejects.toMatchObject({ sqlStates: ['08006'] }),
+      slow.query('SELECT pg_sleep(5)'),
+    ]);
+    expect(await portOf()).toEqual([{ port: next.port }]);
+  });
+
   it('open no more connections while the server is still running timed-out statements', async () => {
     const connections = await connectTo(`${server.url}?application_name=stalled`, schema, {
       statementMs: 300,

@@ -7,7 +7,7 @@ import type Pg from 'pg';
 import type { ClientConfig, Pool, PoolClient } from 'pg';
 import { pause, withTimeout } from '../../../../machines/kernel/clock.ts';
 import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import { DatabaseFailure } from '../../../../supervisor/keyed/database-hints.ts';
+import { DatabaseFailure, STATEMENT_TIMEOUT } from '../../../../supervisor/keyed/database-hints.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import { negotiateTls, withTlsMode } from './tls.postgres.ts';
@@ -24,6 +24,10 @@ const PREPARED_MAX = 32;
 const CONNECT_MS = 10_000;
 /** A statement fails if the server has not answered it within this time. */
 const STATEMENT_MS = 30_000;
+/** While a statement waits, a new connection checks at this interval whether the primary has changed. */
+const PROBE_MS = 2000;
+/** A probe tries the next server sooner than other connections, because it is repeated anyway. */
+const PROBE_CONNECT_MS = 3000;
 /** For how long, and at which interval, a read is repeated after its connection has failed. */
 const REREAD_MS = 2000;
 const REREAD_PAUSE_MS = 100;
@@ -35,7 +39,9 @@ const CLOSE_MS = 1000;
 const SERVER_CHANGED = /^(25006|57P|08)/;
 /** The SQLSTATEs with which the server would report the failures that this module detects. */
 const READ_ONLY = '25006';
-const STATEMENT_TIMEOUT = '57014';
+const CONNECTION_FAILURE = '08006';
+/** Identifies one run of one server. */
+export const SERVER_RUN = `extract(epoch FROM pg_postmaster_start_time())::text`;
 
 export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>;
 
@@ -105,7 +111,6 @@ export async function connectTo(
   ]);
   const config: ClientConfig = {
     fallback_application_name: 'mycelium',
-    connectionTimeoutMillis: CONNECT_MS,
     enableChannelBinding,
     types: { getTypeParser: (type: number) => parsers.get(type) ?? String },
     stream: () => {
@@ -121,16 +126,24 @@ export async function connectTo(
   let current = 0;
   const server = () => servers[current] as (typeof servers)[number];
   class Client extends pg.Client {
-    constructor() {
-      super({ ...config, connectionString: withTlsMode(server().url) });
+    constructor({ connectMs = CONNECT_MS }: ClientConfig & { connectMs?: number } = {}) {
+      super({
+        ...config,
+        connectionTimeoutMillis: connectMs,
+        connectionString: withTlsMode(server().url),
+      });
       if (ca) Object.assign(this.ssl, { ca });
       this.on('error', ignore);
     }
   }
-  const poolOf = (max: number): Pool =>
-    new pg.Pool({ Client, max, connectionTimeoutMillis: CONNECT_MS }).on('error', ignore);
-  const pools = [poolOf(OWN_MAX), poolOf(READERS_MAX), poolOf(1), poolOf(1)] as const;
-  const [own, readers, listeners, probes] = pools;
+  const poolOf = (max: number, options = {}): Pool =>
+    new pg.Pool({ Client, max, connectionTimeoutMillis: CONNECT_MS, ...options }).on(
+      'error',
+      ignore,
+    );
+  const probes = poolOf(1, { maxUses: 1, connectMs: PROBE_CONNECT_MS });
+  const pools = [poolOf(OWN_MAX), poolOf(READERS_MAX), poolOf(1), probes] as const;
+  const [own, readers, listeners] = pools;
   const idle = new Set<PoolClient>();
   for (const pool of [own, readers])
     pool
@@ -144,13 +157,33 @@ export async function connectTo(
   /** The connections without a pooler in between. */
   const direct = new WeakSet<PoolClient>();
 
-  async function resultOf<Result>(statement: Promise<Result>): Promise<Result> {
-    const result = await withTimeout(systemClock, statementMs, statement);
-    if (result === undefined)
-      throw new DatabaseFailure(`the server did not respond within ${statementMs} ms`, [
-        STATEMENT_TIMEOUT,
-      ]);
-    return result;
+  /** The `SERVER_RUN` of each connection to a primary, and of the newest one. */
+  const runs = new WeakMap<PoolClient, string>();
+  let primaryRun: string | undefined;
+  let probing: Promise<void> | undefined;
+
+  /** A host that is lost closes no connection, so only a new one can tell it from a slow server. */
+  async function resultOf<Result>(client: PoolClient, statement: Promise<Result>): Promise<Result> {
+    for (let leftMs = statementMs; leftMs > 0; leftMs -= PROBE_MS) {
+      const result = await withTimeout(systemClock, Math.min(leftMs, PROBE_MS), statement);
+      if (result !== undefined) return result;
+      if (!runs.has(client)) continue;
+
+      if (runs.get(client) !== primaryRun)
+        throw new DatabaseFailure('the primary has changed or restarted', [CONNECTION_FAILURE]);
+      probing ??= acquire(probes)
+        .then((probe) => probe.release(), ignore)
+        .finally(() => (probing = undefined));
+    }
+    throw new DatabaseFailure(`the server did not respond within ${statementMs} ms`, [
+      STATEMENT_TIMEOUT,
+    ]);
+  }
+
+  function foundPrimary(client: PoolClient, run: string): void {
+    if (primaryRun !== undefined && run !== primaryRun) generations.set(client, ++generation);
+    primaryRun = run;
+    runs.set(client, run);
   }
 
   async function checkOut(pool: Pool): Promise<PoolClient> {
@@ -162,10 +195,11 @@ export async function connectTo(
     }
     generations.set(client, generation);
     try {
-      const sql = `SELECT current_setting('transaction_read_only') AS "readOnly", pg_backend_pid() AS pid`;
-      const [{ readOnly, pid }] = (await resultOf(client.query(sql))).rows;
+      const sql = `SELECT current_setting('transaction_read_only') AS "readOnly", pg_backend_pid() AS pid, ${SERVER_RUN} AS run`;
+      const [{ readOnly, pid, run }] = (await resultOf(client, client.query(sql))).rows;
       // A connection pooler reports a fake process ID to its clients.
       if (pid === backendPidOf(client)) direct.add(client);
+      if (readOnly === 'off') foundPrimary(client, run);
       if (readOnly === 'off' || (acceptsStandby && servers.length === 1)) return client;
       throw new DatabaseFailure('the server is read-only, and keyed actors need the primary', [
         READ_ONLY,
@@ -214,7 +248,12 @@ export async function connectTo(
           ? client.query({ name, text, values })
           : client.query(text, values);
       pending = statement;
-      return (await resultOf(statement.finally(() => (pending = undefined)))).rows;
+      return (
+        await resultOf(
+          client,
+          statement.finally(() => (pending = undefined)),
+        )
+      ).rows;
     };
     try {
       const result = await work(query, client);

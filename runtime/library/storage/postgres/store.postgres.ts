@@ -44,7 +44,7 @@ import { SEQ_MAX, backlogSql } from '../keyed/backlog.ts';
 import { REV, headIn, loaded, wholeRecord } from '../keyed/checksum.ts';
 import { tableOf } from './arrays.postgres.ts';
 import { EVENT_ID, commitStatement, renumber, savingOutcomes } from './commit.postgres.ts';
-import { connectTo, type Connections, type Query } from './connections.postgres.ts';
+import { SERVER_RUN, connectTo, type Connections, type Query } from './connections.postgres.ts';
 import { exceeding } from '../keyed/dead-letter-rules.ts';
 import { SENDER, TYPE_HASH, isReused, typeBitsOf } from '../keyed/event-ids.ts';
 import { MASK_BYTE, postgresOperations } from './operations.postgres.ts';
@@ -75,11 +75,6 @@ const STALE = new Set<unknown>(['23502', '22012']);
  * starting process evicts it.
  */
 const RECONNECT_MS = 250;
-/**
- * A process that holds its advisory lock stores this as the value of TAKES_COMMANDS, which earlier
- * releases ignore. It changes with a restart or failover of the server, which releases all locks.
- */
-const SERVER_RUN = `extract(epoch FROM pg_postmaster_start_time())::text`;
 
 const MS = `interval '1 millisecond'`;
 const PROCESSES = `SELECT node, name, coalesce(inbox, node) AS inbox, versions, moves FROM @.mesh_node ORDER BY node`;
@@ -222,6 +217,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     },
 
     async heartbeat({ node, inbox, leaseMs, versions, awake, commitMs }) {
+      // A process that holds its advisory lock stores the server's run in TAKES_COMMANDS, whose value
+      // earlier releases ignore. A restart or failover changes the run, and releases all locks.
       const sql = `WITH renewed AS (
           UPDATE @.mesh_node SET lease_until = clock_timestamp() + $2 * ${MS}, inbox = $3,
             versions = CASE WHEN $7 THEN jsonb_set($4::jsonb, '{${TAKES_COMMANDS}}', to_jsonb(${SERVER_RUN}), false) ELSE $4 END,
@@ -446,7 +443,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return rows.map(({ path }) => path);
     },
 
-    releaseScans: () => query('SELECT slot, release FROM @.mesh_survey'),
+    releaseScans: () => read('SELECT slot, release FROM @.mesh_survey'),
 
     releases: async () =>
       version < 4 ? [] : releasesIn(await read('SELECT path, release FROM @.mesh_release')),
