@@ -614,7 +614,8 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     const slow = await connectTo(server.url, schema);
     onTestFinished(async () => {
       for (const socket of sockets) socket.destroy();
-      await Promise.all([failing.close(), slow.close(), proxy.close()]);
+      proxy.close();
+      await Promise.all([failing.close(), slow.close()]);
     });
     const portOf = () => failing.query('SELECT inet_server_port() AS port');
     expect(await portOf()).toEqual([{ port: server.port }]);

@@ -99,14 +99,13 @@ it('an actor keeps its new state name and its age when it wakes without a step',
 });
 
 it('commands, lists and counts by state wait for the first page of new names', async () => {
-  let firstPage;
+  const firstPage = Promise.withResolvers();
   const plant = (store) => ({
     ...store,
-    entryTimes: async (paths) => (await firstPage?.promise, store.entryTimes(paths)),
+    entryTimes: async (paths) => (await firstPage.promise, store.entryTimes(paths)),
   });
   await using world = clusterWorld({ plant });
   const cluster = await storeBuilds(world);
-  firstPage = Promise.withResolvers();
   await started(world, renamed);
 
   const filter = { state: 'building' };
