@@ -268,6 +268,7 @@ describe('a copy of the example application', { ...needs('chromium'), ...registr
     });
     await expectTranscript(ann, refundTurn(7).slice(0, 4));
     await untilShown(ann, 'This run is suspended');
+    await expectTexts(ann, 'nav .badge.suspended', ['Suspended']);
 
     put(cwd, { [TOOL]: sound });
     await run('run', 'desk', '.');

@@ -4,9 +4,16 @@ import type { Accounts, Runs } from '../server/live.ts';
 import type { Session } from '../server/session.ts';
 
 export const account = connect<Accounts>('api/account');
-export const connectRun = (id: string) => connect<Runs>(`api/runs/${encodeURIComponent(id)}`);
 
-export type RunRef = ReturnType<typeof connectRun>;
+export type RunRef = ReturnType<typeof connect<Runs>>;
+
+let latest: { id: string; run: RunRef } | undefined;
+
+/** The sidebar and the conversation share the connection of the open run. */
+export function connectRun(id: string): RunRef {
+  if (latest?.id !== id) latest = { id, run: connect<Runs>(`api/runs/${encodeURIComponent(id)}`) };
+  return latest.run;
+}
 
 /** The ref retries through restarts of the server, and the event is applied once. */
 export async function command(run: RunRef, event: Parameters<RunRef['send']>[0]): Promise<void> {

@@ -1,4 +1,3 @@
-import { useMemo } from 'preact/hooks';
 import { command, connectRun } from './api.ts';
 import { Composer } from './composer.tsx';
 import { Approval, Draft, ToolCard, Transcript } from './entries.tsx';
@@ -6,7 +5,7 @@ import { useSnapshot } from './hooks.ts';
 import { Presence, Sharing } from './people.tsx';
 
 export function Run({ id }: { id: string }) {
-  const run = useMemo(() => connectRun(id), [id]);
+  const run = connectRun(id);
   const { connection, context, isSuspended, matches, hasTag } = useSnapshot(run);
 
   if (connection === 'refused') return <p class="centered">You have no access to this run.</p>;

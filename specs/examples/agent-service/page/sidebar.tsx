@@ -1,9 +1,21 @@
-import { account, changeSession } from './api.ts';
+import { account, changeSession, connectRun } from './api.ts';
 import { Form } from './form.tsx';
 import { useSnapshot } from './hooks.ts';
 import { Avatar } from './people.tsx';
 
-const LABELS = { working: 'Working', waiting: 'Needs approval', idle: '' };
+const LABELS = { working: 'Working', waiting: 'Needs approval', suspended: 'Suspended', idle: '' };
+
+type Status = keyof typeof LABELS;
+
+function Badge({ status }: { status: Status }) {
+  return <span class={`badge ${status}`}>{LABELS[status]}</span>;
+}
+
+/** A suspended run cannot report to its account. Only the open run is followed, because that shows the user as present. */
+function LiveBadge({ id, status }: { id: string; status: Status }) {
+  const { isSuspended } = useSnapshot(connectRun(id));
+  return <Badge status={isSuspended ? 'suspended' : status} />;
+}
 
 export function Sidebar({ user, selected }: { user: string; selected: string }) {
   const { runs = [], spent = 0, reserved = 0, budget = 0 } = useSnapshot(account).context ?? {};
@@ -22,7 +34,7 @@ export function Sidebar({ user, selected }: { user: string; selected: string }) 
         {runs.toReversed().map(({ id, title, status }) => (
           <a key={id} href={`#${id}`} aria-current={id === selected}>
             <div class="clipped">{title}</div>
-            <span class={`badge ${status}`}>{LABELS[status]}</span>
+            {id === selected ? <LiveBadge id={id} status={status} /> : <Badge status={status} />}
           </a>
         ))}
       </nav>
