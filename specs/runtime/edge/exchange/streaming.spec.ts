@@ -15,6 +15,38 @@ const STREAMS = { streamsRequests: true };
 
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
+describe('a resumable upload', () => {
+  const head = (method: string) =>
+    `${method} /app/ HTTP/1.1\r\nHost: a\r\nTus-Resumable: 1.0.0\r\n`;
+
+  it.each([
+    ['POST', 'Content-Length: 8\r\n\r\nhalf', 'rest'],
+    ['HEAD', 'Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n', '4\r\nrest\r\n0\r\n\r\n'],
+  ])(
+    'is not held back once the app has answered %s as a tus server',
+    async (method, half, rest) => {
+      let received = '';
+      await using world = await startEdgeFor((request, response) => {
+        response.writeHead(request.method === 'POST' ? 201 : 204, { 'Tus-Resumable': '1.0.0' });
+        request.on('data', (chunk) => (received += chunk)).on('end', () => response.end());
+      });
+      const answered = () => world.edge.counters().apps['app']?.requests;
+
+      world.client().send(`${head('PATCH')}Content-Length: 99\r\n\r\nheld back`);
+      await until(() => world.edge.counters().apps['app']?.inFlight === 1, 'the early upload');
+      const client = world.client();
+      client.send(`${head(method)}\r\n`);
+      await until(() => answered() === 1, 'the first answer');
+
+      client.send(head('PATCH') + half);
+      await until(() => received.includes('half'), 'the first half');
+      client.send(rest);
+      await until(() => answered() === 2, 'the second answer');
+      expect(received).toBe('halfrest');
+    },
+  );
+});
+
 describe('streaming', () => {
   it('applies backpressure to a response if the client reads slowly', async () => {
     const total = 64 * MIB;
