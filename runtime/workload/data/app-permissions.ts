@@ -4,10 +4,12 @@
  * sufficient.
  */
 import { existsSync, lstatSync, realpathSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { homedir } from 'node:os';
+import { dirname, join } from 'node:path';
 import type { HomePaths } from '../../system/home.ts';
 import { asImageRoot, isImageData, withImageUsers } from '../image/users.ts';
 import { TEMPORARY } from '../process/app-user.ts';
+import { orNull } from '../process/proc.ts';
 import { isIn } from '../process/program.ts';
 import { findSandbox, runtimeFolders } from '../process/sandbox.ts';
 
@@ -24,6 +26,22 @@ export const hiddenFromApps = (paths: Pick<HomePaths, 'home' | 'instances'>): re
   paths.home,
   dirname(paths.instances),
 ];
+
+/**
+ * The directories with the SSH and signing keys of the mesh's user, unless they are inside `except`.
+ * File permissions do not protect them from an app that runs as the same user.
+ */
+export function keyFolders(except: readonly string[]): string[] {
+  const home = orNull(homedir) ?? '/';
+  const config = process.env['XDG_CONFIG_HOME'] || join(home, '.config');
+  const excepted = realPaths(except);
+  return realPaths([join(home, '.ssh'), join(config, 'mycelium-mesh')]).filter(
+    (folder) => !excepted.some((one) => isIn(one, folder)),
+  );
+}
+
+const realPaths = (paths: readonly string[]): string[] =>
+  paths.flatMap((path) => orNull(() => realpathSync(path)) ?? []);
 
 /** Returns the dedicated user that owns a directory, if any. An app cannot change the owner. */
 export function ownerOf(folder: string): number | null {

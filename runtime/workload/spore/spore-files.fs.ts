@@ -32,7 +32,7 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { instanceFolder, type HomePaths } from '../../system/home.ts';
 import { controlError } from '../../system/socket/errors.ts';
 import { moveDataOutside } from '../data-folder.fs.ts';
-import { hiddenFromApps } from '../data/app-permissions.ts';
+import { hiddenFromApps, keyFolders } from '../data/app-permissions.ts';
 import { ensureData } from '../data/mount.ts';
 import { hostsFor } from '../hosts-file.fs.ts';
 import { prepareImage } from '../image/prepare.ts';
@@ -290,9 +290,11 @@ function confinementOf(
 ): Confinement {
   const destDir = join(instances, instance);
   const boundary = BOUNDARY.map(([name]) => join(instances, name));
+  const state = hiddenFromApps({ home, instances });
+  const keys = of.user === null ? keyFolders([...state, ...(of.visible ?? [])]) : [];
   return {
     ...of,
-    hidden: hiddenFromApps({ home, instances }),
+    hidden: [...keys, ...state],
     readable: [...boundary, destDir, files, join(secretFiles, instance)],
     writable: [
       homeOf(destDir),

@@ -169,7 +169,8 @@ function checkIsolation(
       `${users}, without a sandbox: ${noSandbox.reason}`,
       noSandbox.advice,
     );
-  if (outside.length === 0) return ok('isolation', `${users}, in a sandbox`);
+  const reach = hasOwnUsers ? '' : " and can read that user's personal files";
+  if (outside.length === 0) return ok('isolation', `${users}${reach}, in a sandbox`);
   return warning(
     'isolation',
     `${users}, and new instances get a sandbox, but these apps still run without one: ${outside.join(', ')}`,

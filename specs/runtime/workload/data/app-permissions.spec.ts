@@ -5,7 +5,7 @@ import { dirname } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { fromArchive } from '../../../../runtime/deploy/app-data.ts';
-import { ownerOf } from '../../../../runtime/workload/data/app-permissions.ts';
+import { keyFolders, ownerOf } from '../../../../runtime/workload/data/app-permissions.ts';
 import { openCopier } from '../../../../runtime/workload/data/copier.ts';
 import { adoptData, chownTree } from '../../../../runtime/workload/data/incoming.ts';
 import { snapshot } from '../../../../runtime/workload/data/snapshot.ts';
@@ -287,5 +287,19 @@ describe('removeAppFiles', () => {
     });
     await removeAppFiles(dir.file('app'));
     expect(fs.readdirSync(dir.file('other'), { recursive: true })).toHaveLength(600);
+  });
+});
+
+describe('keyFolders', () => {
+  it('lists the real directories of the keys, except for those that the owner shows', () => {
+    using dir = scratch();
+    vi.stubEnv('HOME', dir.path).stubEnv('XDG_CONFIG_HOME', '');
+    expect(keyFolders([])).toEqual([]);
+
+    const [ssh, signing] = [dir.file('dotfiles/ssh'), dir.file('.config/mycelium-mesh')];
+    for (const folder of [ssh, signing]) fs.mkdirSync(folder, { recursive: true });
+    fs.symlinkSync(ssh, dir.file('.ssh'));
+    expect(keyFolders([dir.file('dotfiles/ss')])).toEqual([ssh, signing]);
+    expect(keyFolders([dir.file('.ssh')])).toEqual([signing]);
   });
 });
