@@ -151,7 +151,22 @@ function sourceOf(file: string, app: string, project: Project): Source {
   }
 
   const notes = [...(start.notes ?? []), ...(isFolder ? unusedLines(path, app, sharing) : [])];
+  if (manifest.data === true && manifest.dataName === undefined)
+    notes.push(...separateVolume(app, entry, sharing));
   return { app, path, start: { ...start, manifest, ...(notes.length > 0 && { notes }) } };
+}
+
+/** A job or worker that inherits `data` from an app's folder usually expects that app's volume. */
+function separateVolume(app: string, entry: ProjectApp, sharing: [string, ProjectApp][]): string[] {
+  const [main, { dataName = main }] = sharing.find(
+    ([, { command, process = 'web' }]) => command === undefined && process === 'web',
+  ) ??
+    sharing.find(([, { schedule }]) => schedule === undefined) ?? [app, entry];
+  const hasOwnCommand = (entry.command ?? entry.process) !== undefined;
+  if (main === app || !hasOwnCommand || entry.data !== undefined) return [];
+  return [
+    `${app} has its own volume, so it does not see the data of ${main}. To share that data, set dataName = "${dataName}" for ${app}. To keep them separate, set data = true.`,
+  ];
 }
 
 /** Names the Procfile lines that no app of a folder runs. Only the folder's first app reports them. */

@@ -17,6 +17,22 @@ describe('publishProject', () => {
   });
 
   it.each([
+    ['', [expect.stringContaining('dataName = "site"')]],
+    ['dataName = "site"', undefined],
+    ['data = true', undefined],
+    ['data = false', undefined],
+  ])('warns only if a job inherits a separate volume: [%s]', async (field, expected) => {
+    using dir = scratch();
+    put(dir.path, { 'mesh.json': '{ "data": true }', Procfile: 'web: true' });
+    const text = `[apps.job]\nsource = "."\ncommand = "true"\n${field}\n[apps.site]\nsource = "."`;
+    const notes = {};
+    await publishProject(parseProject(text, ''), dir.file('apps.toml'), ({ app, start }) => {
+      notes[app] = start.notes;
+    });
+    expect(notes).toEqual({ job: expected });
+  });
+
+  it.each([
     ['/absent', 'source = "absent"'],
     ['apps.toml: data: ', 'source = ".", command = "true", data = "yes"'],
     [/data.* signed/, `source = "${'a'.repeat(64)}", data = true`],
