@@ -60,6 +60,7 @@ function meshProgram(firstWord?: string): Program<Invocation> {
     globalOptions: GLOBAL_OPTIONS,
     groups: GROUPS,
     usageNotes: MISSING_ARGUMENT_HINTS,
+    shownGroups: { notify: 'alerts' },
     run: runCommand,
     exitCodeOf,
     configure: configureHelp,

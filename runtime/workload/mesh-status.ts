@@ -41,6 +41,8 @@ export interface AppStatus {
   readonly signedBy: string | null;
   /** True if the plan's package is a container image. */
   readonly isImage?: boolean;
+  /** The `edge` fields with which the plan's package restricts access, such as `basicAuth`. */
+  readonly gate?: readonly string[];
   readonly budget: Budget | null;
   readonly slots: readonly SlotReport[];
   readonly endpoints: readonly Endpoint[];

@@ -23,7 +23,10 @@ it('a project that fails does not bring back a revoked password', async () => {
     code: 'MESH_ERR_CLI_PROJECT_FAILED',
     details: { app: 'broken', left: [expect.stringContaining('edge.basicAuth')] },
   });
-  expect((await mesh.status('hello')).plan.digest).toBe(source);
+  expect(await mesh.status('hello')).toMatchObject({
+    plan: { digest: source },
+    gate: ['basicAuth'],
+  });
 });
 
 it.each(['PORT', 'PORT_ADMIN'])(

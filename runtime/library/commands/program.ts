@@ -20,6 +20,8 @@ export interface Program<Input> {
   readonly groups: Readonly<Record<string, string>>;
   /** By command: a sentence that follows the usage line in a hint. */
   readonly usageNotes?: Readonly<Record<string, string>>;
+  /** The aliases that usage lines show instead of these groups' names. */
+  readonly shownGroups?: Readonly<Record<string, string>>;
   /** `usage` is the command's usage line, for hints. */
   run(spec: CommandSpec<Input>, line: CommandLine, usage: string): Promise<ExitCode | void>;
   exitCodeOf(thrown: unknown): ExitCode;
@@ -139,6 +141,10 @@ function addCommand<Input>(
   for (const option of spec.options ?? []) command.addOption(optionOf(option));
   if (spec.examples !== undefined)
     command.addHelpText('after', ['\nExamples:', ...spec.examples].join('\n  '));
+  if (program.shownGroups?.[first] !== undefined)
+    command.configureHelp({
+      commandUsage: () => `${program.name} ${shownName(program, command)} ${command.usage()}`,
+    });
 
   const parent = second === undefined ? parser : ensureGroup(program, parser, first);
   parent.addCommand(command, { hidden: spec.isHidden === true });
@@ -186,9 +192,14 @@ function optionOf(spec: OptionSpec): Option {
   return option;
 }
 
+function shownName<Input>({ shownGroups }: Program<Input>, command: Command): string {
+  if (!command.parent?.parent) return command.name();
+  const group = command.parent.name();
+  return `${shownGroups?.[group] ?? group} ${command.name()}`;
+}
+
 function usageLine<Input>(program: Program<Input>, command: Command): string {
-  const group = command.parent?.parent ? `${command.parent.name()} ` : '';
-  const name = group + command.name();
+  const name = shownName(program, command);
   const note = program.usageNotes?.[name] ?? `See \`${program.name} help ${name}\`.`;
   return `Usage: ${program.name} ${name} ${command.usage()}. ${note}`;
 }

@@ -3,6 +3,7 @@ import { instancePath } from '../../../actors/workload/paths.ts';
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';
 import { CodedError, codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
+import { gateIn } from '../../../machines/workload/gate.schema.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { nextRunMs, scheduleOf } from '../../workload/schedule.ts';
@@ -163,6 +164,14 @@ const imageFlag = ({ repo }: MeshParts, digest: Digest) =>
     () => undefined,
   );
 
+async function gateFields({ repo }: MeshParts, { digest, ties }: Plan) {
+  if (ties?.partOf !== undefined) return undefined;
+  // The app's state already reports an unreadable package.
+  const manifest = await repo.manifest(digest).catch(() => undefined);
+  const gate = gateIn(manifest?.edge);
+  return gate && { gate: Object.keys(gate) };
+}
+
 async function signerOf({ repo }: MeshParts, digest: Digest): Promise<string | null> {
   try {
     const { integrity } = await repo.manifest(digest);
@@ -257,6 +266,7 @@ export async function appStatus(
     plan: view.plan,
     signedBy: await signerOf(mesh, view.plan.digest),
     ...(await imageFlag(mesh, view.plan.digest)),
+    ...(await gateFields(mesh, view.plan)),
     budget: await mesh.fabric.budget(app),
     slots: view.reports,
     endpoints: (await mesh.fabric.endpoints(app)).filter((one) => isReachable(mesh, one)),

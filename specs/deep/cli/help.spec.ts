@@ -73,6 +73,15 @@ describe('synonyms', () => {
     expect(given?.exitCode).not.toBe(2);
   });
 
+  it.each(['alerts rm', 'alerts rm --help'])(
+    'appear in the usage line of `mesh %s`',
+    async (line) => {
+      using dir = scratch();
+      const { stdout, stderr } = await mesh(line.split(' '), { cwd: dir.path });
+      expect(stdout + stderr).toContain('Usage: mesh alerts rm ');
+    },
+  );
+
   it.each(['help', '--help'])('are listed by `mesh %s`', async (word) => {
     using dir = scratch();
     const { stdout } = await mesh([word], { cwd: dir.path });

@@ -171,7 +171,7 @@ function scaleText({ min, max }: WorkloadLine, wanted: number): string {
 }
 
 function stopText(app: WorkloadLine): string {
-  if (app.kind === 'job') return 'The job does not run until it is started again.';
+  if (app.kind === 'job') return 'Turns off the schedule until the job is started again.';
   if (!servesHttp(app)) return 'Stops all instances until the app is started again.';
   const host = app.address === null ? '' : ` to ${new URL(app.address).host}`;
   return `Requests${host} get a 503 error until the app is started again.`;
