@@ -165,7 +165,7 @@ function separateVolume(app: string, entry: ProjectApp, sharing: [string, Projec
   const hasOwnCommand = (entry.command ?? entry.process) !== undefined;
   if (main === app || !hasOwnCommand || entry.data !== undefined) return [];
   return [
-    `${app} has its own volume, so it does not see the data of ${main}. To share that data, set dataName = "${dataName}" for ${app}. To keep them separate, set data = true.`,
+    `${app} has its own volume, so it does not see the data of ${main}. To share that data, set dataName = ${JSON.stringify(dataName)} for ${app}. To keep them separate, set data = true.`,
   ];
 }
 
