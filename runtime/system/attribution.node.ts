@@ -28,6 +28,45 @@ function onException(error: Error): void {
   throw error;
 }
 
+/** Node emits `uncaughtException` next. For an actor's error, that one call only reports success. */
+function onMonitoredException(error: Error): void {
+  if (process.hasUncaughtExceptionCaptureCallback() || !isTaken(error)) return;
+
+  const emitter: { emit: (name: never, ...args: never[]) => unknown } = process;
+  const { emit } = emitter;
+  emitter.emit = (name, ...args) => {
+    if (name !== 'uncaughtException') return emit.call(process, name, ...args);
+    emitter.emit = emit;
+    return true;
+  };
+}
+
+/** Bun and Deno report exceptions in their own ways, and Jest's sandbox has a copy of `process`. */
+const isNodeProcess =
+  !('Bun' in globalThis || 'Deno' in globalThis) &&
+  Object.getPrototypeOf(AsyncResource) === Function.prototype;
+
+/**
+ * Returns a function that ends the interception. A capture callback is the second choice, because
+ * it cannot coexist with `node:domain`, which ts-node and `node:repl` load.
+ */
+function interceptExceptions(): (() => void) | undefined {
+  if (isNodeProcess) {
+    process.on('uncaughtExceptionMonitor', onMonitoredException);
+    return () => void process.off('uncaughtExceptionMonitor', onMonitoredException);
+  }
+
+  try {
+    process.setUncaughtExceptionCaptureCallback(onException);
+    return () => process.setUncaughtExceptionCaptureCallback(null);
+  } catch {
+    // The program or `node:domain` has claimed uncaught exceptions.
+    return undefined;
+  }
+}
+
+let stopIntercepting: (() => void) | undefined;
+
 function onRejection(reason: unknown): void {
   if (isTaken(reason) || process.listenerCount('unhandledRejection') > 1) return;
   throw reason;
@@ -125,14 +164,13 @@ export const nodeAttribution: Required<AsyncAttribution> = {
   },
   onError: (listener) => {
     if (listeners.size === 0) {
-      if (!process.hasUncaughtExceptionCaptureCallback())
-        process.setUncaughtExceptionCaptureCallback(onException);
+      stopIntercepting = interceptExceptions();
       process.prependListener('unhandledRejection', onRejection);
     }
     listeners.add(listener);
     return () => {
       if (!listeners.delete(listener) || listeners.size > 0) return;
-      process.setUncaughtExceptionCaptureCallback(null);
+      stopIntercepting?.();
       process.removeListener('unhandledRejection', onRejection);
     };
   },

@@ -70,6 +70,24 @@ describe('startTree', () => {
     expect({ out, code }).toEqual({ out: [['late'], 2], code: 0 });
   });
 
+  it.each(['before', 'after'])('routes errors if node:domain loads %s the start', async (when) => {
+    const { out, code } = await program(`
+      if (${when === 'before'}) await import('node:domain');
+      ${supervised('fromCallback(({ receive }) => receive(() => throwLater("owned")))')}
+      await import('node:domain');
+      const throwLater = (message) => setTimeout(() => { throw new Error(message); });
+      const uncaught = [];
+      process.on('uncaughtException', ({ message }) => uncaught.push(message));
+      tree.send('root/a', { type: 'go' });
+      await until(() => starts === 2);
+      throwLater('other');
+      await until(() => uncaught.length > 0);
+      await tree.stop();
+      print([crashes, uncaught]);
+    `);
+    expect({ out, code }).toEqual({ out: [['owned'], ['other']], code: 0 });
+  });
+
   it("attributes errors correctly when actors alternate, and preserves the first sender's context", async () => {
     const { out } = await program(`
       import { AsyncLocalStorage } from 'node:async_hooks';
@@ -241,7 +259,7 @@ describe('startTree', () => {
       print([
         reason.type,
         reason.cause.code,
-        process.hasUncaughtExceptionCaptureCallback(),
+        process.listenerCount('uncaughtExceptionMonitor') > 0,
         process.listenerCount('unhandledRejection'),
       ]);
     `);
