@@ -5,13 +5,13 @@
 import type { EventObject, Snapshot } from 'xstate';
 import type { Cell } from '../delivery/cell.ts';
 import type { DurableActor } from './durable-actor.ts';
+import { performChecked } from './mutation-check.ts';
 import { REPLY_BUILDERS } from '../reply.ts';
 import {
   NOT_STARTED,
   STOPPED,
   STOP_SIGNAL,
   isMachine,
-  perform,
   type ActorInternals,
   type CustomAction,
 } from '../xstate/shape.ts';
@@ -37,7 +37,7 @@ export function deferEffects(durability: DurableActor, cell: Cell, actor: ActorI
   const deferAction = (action: CustomAction): void => {
     // With nothing to execute, XState only reports the action to its observers.
     if (actor.system._isInspected) actionExecutor({ ...action, exec: undefined });
-    if (!commitsReply(durability, cell, action)) defer(() => perform(action));
+    if (!commitsReply(durability, cell, action)) defer(() => performChecked(durability, action));
   };
   scope.emit = (event) => defer(() => emit(event));
   scope.actionExecutor = (action) => {
@@ -54,19 +54,23 @@ export function deferEffects(durability: DurableActor, cell: Cell, actor: ActorI
 function deferStart(cell: Cell, actor: ActorInternals, defer: (effect: () => void) => void): void {
   const start = actor.start.bind(actor);
   const send = actor._send.bind(actor);
-  let early: EventObject[] | undefined;
   actor._send = (event) => {
-    if (actor._processingStatus === NOT_STARTED) (early ??= []).push(event);
+    if (actor._processingStatus === NOT_STARTED) (actor.earlyEvents ??= []).push(event);
     send(event);
   };
   actor.start = () => {
+    actor.earlyEvents ??= [];
     defer(() => {
-      const events = early;
-      early = undefined;
-      if (actor._processingStatus !== STOPPED) start();
+      const events = actor.earlyEvents;
+      // XState starts a machine's initial children twice.
+      if (events === undefined) return;
+      actor.earlyEvents = undefined;
+
       // Restored work may have run already, and interrupted work runs in the next incarnation.
-      else if (!actor.options.snapshot && (cell.top.exit?.type ?? 'normal') === 'normal')
-        startAndStop(actor, events ?? []);
+      const hasWork = !actor.options.snapshot || events.length > 0;
+      if (actor._processingStatus !== STOPPED) start();
+      else if (hasWork && (cell.top.exit?.type ?? 'normal') === 'normal')
+        startAndStop(actor, events);
     });
     return actor;
   };

@@ -57,6 +57,8 @@ export interface ActorInternals {
   _stop(): void;
   _send(event: EventObject): void;
   _error(error: unknown): void;
+  /** The events that the actor has received while its start waits for a commit. */
+  earlyEvents?: EventObject[] | undefined;
   [CELL]?: Cell;
 }
 

@@ -12,7 +12,7 @@ import {
 import { describe, expect, it, vi } from 'vitest';
 import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { fromEventJson } from '../../../supervisor/durable/plain-json.ts';
-import { reply } from '../../../supervisor/index.ts';
+import { keyed, reply } from '../../../supervisor/index.ts';
 import { afterCrash, contextOf, durable, poolOf, program } from '../../support/durable-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { LOOKALIKES, families, familyOf, familyWalks } from '../../support/plans/random-family.ts';
@@ -34,7 +34,60 @@ describe('a machine with children', () => {
   });
 });
 
+describe('a callback that its machine stops', () => {
+  function withSocket(exit: unknown = sendTo('socket', { type: 'bye' })) {
+    const seen: string[] = [];
+    const socket = fromCallback(({ receive }) => {
+      seen.push('opened');
+      receive(({ type }) => seen.push(type));
+      return () => seen.push('closed');
+    });
+    const online = { invoke: { id: 'socket', src: 'socket' }, exit, on: { leave: 'offline' } };
+    const logic = setup({ actors: { socket } }).createMachine({
+      initial: 'online',
+      states: { online, offline: {} },
+    });
+    return { seen, logic };
+  }
+
+  it('runs once and gets its last event in the first commit', async () => {
+    const { seen, logic } = withSocket();
+    await using tree = await startTestTree(keyed({ id: 'user', logic }));
+    tree.send('user/1', { type: 'leave' });
+    await tree.settle();
+    expect(seen).toEqual(['opened', 'bye', 'closed']);
+  });
+
+  it('gets its last event in the commit that restores it', async () => {
+    const { seen, logic } = withSocket();
+    await using world = await program(new MemoryJournal(), [durable(logic)]);
+    void world.tree.kill('root/a');
+    world.tree.send('root/a', { type: 'leave' });
+    await settle();
+    expect(seen).toEqual(['opened', 'closed', 'opened', 'bye', 'closed']);
+  });
+
+  it('gets the event that an action of a plain actor has sent to its ref', async () => {
+    const { seen, logic } = withSocket(({ self }) =>
+      self.getSnapshot().children.socket.send({ type: 'bye' }),
+    );
+    await using tree = await startTestTree({ id: 'root', children: [{ id: 'a', logic }] });
+    tree.actor('root/a').send({ type: 'leave' });
+    expect(seen).toEqual(['opened', 'bye', 'closed']);
+  });
+});
+
 describe('a durable machine', () => {
+  it('warns about an action that changes the context in place', async () => {
+    const logger = vi.fn();
+    const logic = setup({
+      actions: { look: () => {}, addItem: ({ context }) => context.cart.items.push(1) },
+    }).createMachine({ context: { cart: { items: [] } }, entry: ['look', 'addItem'] });
+    await using _ = await program(new MemoryJournal(), [durable(logic)], { logger });
+    const warnings = logger.mock.calls.flat().filter(({ level }) => level === 'warn');
+    expect(warnings).toMatchObject([{ message: expect.stringMatching(/addItem.*assign/) }]);
+  });
+
   it('starts an invocation that the next event of the same commit stops', async () => {
     const seen: string[] = [];
     const work = fromCallback(({ receive, sendBack }) => {
