@@ -15,7 +15,7 @@ import {
 import { join, relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { buildActors } from './build-actors.ts';
-import { ROOT, exportOf, readManifest, writeJson } from './manifest.ts';
+import { ROOT, exportOf, readManifest, withTypePaths, writeJson } from './manifest.ts';
 import { writeOldPaths } from './old-paths.ts';
 import { buildDashboard, buildFeed, buildPage } from './page.ts';
 import { writeShrinkwrap } from './shrinkwrap.ts';
@@ -116,7 +116,7 @@ function writeManifest(): void {
   const bin = { mesh: 'runtime/cli/main.js' };
   chmodSync(join(out, bin.mesh), 0o755);
   const manifest = { ...kept, gitHead: gitHead(), bin, exports: Object.fromEntries(exports) };
-  writeJson(join(out, 'package.json'), manifest);
+  writeJson(join(out, 'package.json'), withTypePaths(manifest));
 }
 
 /** These change when a clone builds a UI or the documentation site. */

@@ -24,3 +24,13 @@ export const writeJson = (path: string, value: unknown): void =>
 
 /** The entry of `exports` for a compiled module, given its path without an extension. */
 export const exportOf = (path: string) => ({ types: `${path}.d.ts`, default: `${path}.js` });
+
+/** Adds the fields that TypeScript reads in place of `exports` if `moduleResolution` is `node`. */
+export function withTypePaths(manifest: { exports: Record<string, string | { types: string }> }) {
+  const paths: Record<string, string[]> = {};
+  for (const [name, to] of Object.entries(manifest.exports))
+    if (typeof to !== 'string') paths[name.replace('./', '')] = [to.types];
+
+  const { '.': main, ...subpaths } = paths;
+  return { ...manifest, types: main?.[0], typesVersions: { '*': subpaths } };
+}

@@ -51,6 +51,8 @@ describe('the published package', () => {
       'peerDependencies',
       'peerDependenciesMeta',
       'type',
+      'types',
+      'typesVersions',
       'version',
     ]);
   });
