@@ -78,7 +78,7 @@ export const GOSSIP_ERRORS = {
   MESH_ERR_GOSSIP_UNWANTED: {
     hint: 'Nothing to do. `mesh peer unblock ID` accepts messages of a blocked author again.',
     explain:
-      'A message was not stored because its author is blocked or has reached the message limit. ' +
+      'A message was not stored because its author is blocked, is excluded from the group, or has reached the message limit. ' +
       'It is not requested again.',
   },
   MESH_ERR_GOSSIP_KEY_REPLACED: {

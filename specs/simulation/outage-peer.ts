@@ -11,7 +11,7 @@ import { gossipTree } from '../../runtime/gossip/gossip-tree.ts';
 import type { MessageView } from '../../runtime/gossip/message-view.ts';
 import { metaCodec } from '../../runtime/gossip/meta-codec.ts';
 import { gapProtocol } from '../../runtime/gossip/peer/gaps.ts';
-import { followGroups, isReadable } from '../../runtime/gossip/peer/group-api.ts';
+import { excludedAmong, followGroups, isReadable } from '../../runtime/gossip/peer/group-api.ts';
 import { createPeerApi } from '../../runtime/gossip/peer/peer-api.ts';
 import type { PeerApi } from '../../runtime/gossip/peer/peer-control.ts';
 import { openOwnKeys, peerPaths } from '../../runtime/gossip/peer/peer-home.ts';
@@ -166,6 +166,7 @@ export class OutagePeer {
         root: 'gossip',
         counters: new GossipCounters(),
         isReadable: (envelope) => isReadable(parts, envelope),
+        excludedAmong: (envelopes) => excludedAmong(parts, envelopes),
         renew: (nowMs) => renew(parts, nowMs),
         gaps: gapProtocol(parts),
         warn,

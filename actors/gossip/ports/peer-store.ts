@@ -262,7 +262,7 @@ export interface FeedItem {
   readonly isVerified: boolean;
   /** The author's direct messages just before this one that never arrived. Default: 0. */
   readonly missed?: number;
-  /** The message has its place in its author's sequence, before any change of the key that signed it. */
+  /** The message is known to come before any change of the key that signed it. */
   readonly isInSequence?: boolean;
   readonly storedAtMs: number;
 }

@@ -65,6 +65,8 @@ export interface GossipPorts {
   readonly counters: GossipCounters;
   /** Whether this peer has the key of a group message. Otherwise it sends no receipt yet. Default: true. */
   readonly isReadable?: (envelope: Envelope) => boolean;
+  /** Returns the group messages whose authors are locked out of the group. */
+  readonly excludedAmong?: (envelopes: readonly Envelope[]) => Promise<readonly Envelope[]>;
   /** Repeats the messages that must not expire. Called before expired messages are removed. */
   readonly renew?: (nowMs: number) => Promise<void>;
   /** Absent if the store does not order direct messages. */

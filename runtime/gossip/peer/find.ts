@@ -42,7 +42,15 @@ export async function findAuthor(
 }
 
 const presentId = async (store: UserDataStore, id: string): Promise<string> =>
-  (await store.successors()).find(({ formerId }) => formerId === id)?.peerId ?? id;
+  (await currentIds(store))(id);
+
+/** Returns a function that maps a former ID to the current one, and any other ID to itself. */
+export async function currentIds(store: UserDataStore): Promise<(id: string) => string> {
+  const changes = new Map(
+    (await store.successors()).map(({ formerId, peerId }) => [formerId, peerId]),
+  );
+  return (id) => changes.get(id) ?? id;
+}
 
 function matching(all: readonly PeerRecord[], nameOrId: string): readonly PeerRecord[] {
   const normalized = nameOrId.normalize('NFC');

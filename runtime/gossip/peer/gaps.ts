@@ -175,6 +175,11 @@ async function accept(
   await settle(ports, { ...settlement, verified });
   await store.applyFill(fill, changes, clock.now());
 
+  // Readers have skipped these messages, so they get new rows.
+  const late = await store.vouchedLate(fill.vouched);
+  const items = late.map((envelope) => ({ id: envelope.header.message_id, envelope }));
+  if (items.length > 0) await store.replace(items, clock.now());
+
   // A key that was already replaced cannot name another successor, so this author stays a stranger.
   const formerIds = changes.map(({ formerId }) => formerId);
   if (formerIds.length === 0 || (await contactOf(store, [fill.peer_id]))) return;

@@ -12,8 +12,10 @@ import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
 import type { GroupView } from '../message-view.ts';
 import { metaCodec } from '../meta-codec.ts';
-import { findAuthor } from './find.ts';
+import { currentIds, findAuthor } from './find.ts';
 import {
+  excludedBy,
+  excluding,
   groupsIn,
   invitationIn,
   invitationText,
@@ -53,6 +55,34 @@ export async function sendToAll(
   }
 }
 
+const sharingText = ({ name, keys, members }: Group): string =>
+  invitationText({ name, key: Buffer.from(keys[0] ?? []).toString('hex'), members: [...members] });
+
+/** The keys under which a group lists a peer. The list may have missed the peer's key change. */
+export async function memberKeysOf({ store }: RowParts, { members }: Group, peerId: string) {
+  const currentId = await currentIds(store);
+  return members.filter((member) => currentId(memberId(member)) === peerId);
+}
+
+/** Gives the group a new key, which the `excluded` public keys do not get. */
+async function rotate(
+  parts: RowParts,
+  group: Group,
+  excluded: readonly string[],
+  send: SendDirect,
+): Promise<Group> {
+  const { own, paths } = parts;
+  const next = { ...excluding(group, excluded), keys: [keyAfter(group.keys), ...group.keys] };
+  await writeGroup(paths.groups, next);
+  await sendToAll(parts, next, sharingText(next), send);
+
+  if (excluded.length > 0) {
+    const members = [own.publicKey, own.publicKey, ...excluded];
+    await sendToAll(parts, next, invitationText({ name: group.name, key: null, members }), send);
+  }
+  return next;
+}
+
 /** Rejects with MESH_ERR_PEER_GROUP, MESH_ERR_PEER_UNKNOWN or MESH_ERR_SEALED_GROUP_KEY. */
 export async function changeGroup(
   parts: RowParts,
@@ -62,16 +92,6 @@ export async function changeGroup(
   const { paths, store } = parts;
   const name = nameOf(requestedName);
 
-  const share = async (group: Group, to: readonly string[], isLeaving = false): Promise<void> => {
-    const [key] = group.keys;
-    const sharedKey = key === undefined || isLeaving ? null : Buffer.from(key).toString('hex');
-    const text = invitationText({
-      name,
-      key: sharedKey,
-      members: isLeaving ? [] : [...group.members],
-    });
-    await sendToAll(parts, { members: to }, text, send);
-  };
   const save = async (group: Group): Promise<Group> => {
     await writeGroup(paths.groups, group);
     return group;
@@ -112,20 +132,18 @@ export async function changeGroup(
       const { [peerId]: publicKey = '' } = await store.keysOf([peerId]);
       const members = [...new Set([...group.members, publicKey])];
       const next = await save({ ...group, members });
-      await share(next, members);
+      await sendToAll(parts, next, sharingText(next), send);
       return rowOf(parts, next);
     }
     case 'rotate': {
       const group = readGroup(paths.groups, name);
       const without = peer === '' ? '' : await findAuthor(store, peer);
-      const members = group.members.filter((member) => memberId(member) !== without);
-      const next = await save({ ...group, keys: [keyAfter(group.keys), ...group.keys], members });
-      await share(next, members);
-      return rowOf(parts, next);
+      const publicKeys = await memberKeysOf(parts, group, without);
+      return rowOf(parts, await rotate(parts, group, publicKeys, send));
     }
     case 'leave': {
       const group = readGroup(paths.groups, name);
-      await share(group, group.members, true);
+      await sendToAll(parts, group, invitationText({ name, key: null, members: [] }), send);
       removeGroup(paths.groups, name);
       return rowOf(parts, group);
     }
@@ -274,6 +292,44 @@ export const isReadable = ({ own, paths }: RowParts, envelope: Envelope, only?: 
   envelope.header.kind !== 'group' ||
   decodeText(envelope, {}, { own, groups: only ? [only] : groupsIn(paths.groups) }).group !== null;
 
+/** Returns the group messages whose authors are locked out, but still have a former group key. */
+export async function excludedAmong(
+  parts: RowParts,
+  envelopes: readonly Envelope[],
+): Promise<Envelope[]> {
+  const messages = envelopes.filter(({ header }) => header.kind === 'group');
+  if (messages.length === 0) return [];
+  const groups = await latestGroups(parts);
+  const currentId = await currentIds(parts.store);
+
+  const isExcluded = ({ members, excluded = [] }: Group, author: string): boolean => {
+    if (excluded.length === 0 || members.map(memberId).includes(author)) return false;
+    if (excluded.map(memberId).includes(author)) return true;
+    const isAuthor = (key: string) => currentId(memberId(key)) === currentId(author);
+    return excluded.some(isAuthor) && !members.some(isAuthor);
+  };
+  return messages.filter((message) =>
+    groups.some(
+      (group) => isExcluded(group, message.header.sender_id) && isReadable(parts, message, group),
+    ),
+  );
+}
+
+/** The groups after all stored updates, including those that `followGroups` has yet to apply. */
+async function latestGroups(parts: RowParts): Promise<Group[]> {
+  const { store, own, paths } = parts;
+  const appliedRow = await store.mark('groups');
+  let groups = groupsIn(paths.groups);
+  for await (const { envelope } of sealedMessages(parts, 'direct', appliedRow)) {
+    const update = await invitationOf(parts, envelope);
+    if (update)
+      groups = groups.map(
+        (group) => updated(group, update.from, own.publicKey, update.invitation) ?? group,
+      );
+  }
+  return groups;
+}
+
 /** Confirms the messages that waited for these keys, and gives them new rows, so that readers see them. */
 async function confirmReadable(parts: RowParts, group: Group): Promise<void> {
   const { store, own, clock } = parts;
@@ -291,8 +347,9 @@ const confirm = ({ store, clock, own: signer }: RowParts, envelope: Envelope): P
 /** A member used a key that this peer has missed, and the member who made that key may never return. */
 async function askForKeys(parts: RowParts, { header }: Envelope, send: SendDirect): Promise<void> {
   const members = [parts.own.publicKey, parts.own.publicKey];
+  const author = (await currentIds(parts.store))(header.sender_id);
   for (const group of groupsIn(parts.paths.groups))
-    if (group.members.some((member) => memberId(member) === header.sender_id))
+    if ((await memberKeysOf(parts, group, author)).length > 0)
       await send(header.sender_id, invitationText({ name: group.name, key: null, members }));
 }
 
@@ -300,15 +357,28 @@ async function askForKeys(parts: RowParts, { header }: Envelope, send: SendDirec
 async function applyUpdate(parts: RowParts, envelope: Envelope, send: SendDirect) {
   const { own, paths } = parts;
   const received = await invitationOf(parts, envelope);
-  const group =
-    received && groupsIn(paths.groups).find(({ name }) => name === received.invitation.name);
-  const next = group && updated(group, received.from, own.publicKey, received.invitation);
-  if (!received || !group || !next) return group ? null : received?.invitation.key;
-  if (received.invitation.key === null && received.invitation.members.length > 1) {
-    const [name, key] = [group.name, Buffer.from(group.keys[0] ?? []).toString('hex')];
-    await send(memberId(received.from), invitationText({ name, key, members: [...group.members] }));
+  if (!received) return null;
+  const { from, invitation } = received;
+  const stored = groupsIn(paths.groups).find(({ name }) => name === invitation.name);
+  if (!stored) return invitation.key;
+
+  const senderKeys = await memberKeysOf(parts, stored, memberId(from));
+  const members = stored.members.map((member) => (senderKeys.includes(member) ? from : member));
+  const group = { ...stored, members };
+  const next = updated(group, from, own.publicKey, invitation);
+  if (!next) return null;
+
+  const excluded = excludedBy(invitation);
+  if (excluded.some((key) => members.includes(key))) {
+    // The sender's new key has not taken effect here, so the excluded member has the current one.
+    await rotate(parts, group, excluded, send);
     return null;
   }
+  if (invitation.key === null && invitation.members.length === 2) {
+    await send(memberId(from), sharingText(group));
+    return null;
+  }
+
   const added = next.members.filter((member) => !group.members.includes(member));
   // Send before saving, so that after a crash the members still count as new.
   if (added.length > 0) await sendSince(parts, next, added, envelope.header.created_at);

@@ -1,9 +1,10 @@
 /**
- * A group has a name, a shared key and a member list. It is stored as two files in the `groups`
+ * A group has a name, a shared key and a member list. It is stored as files in the `groups`
  * directory:
  *
  *     NAME.key        the current key as 64 hex digits, then former keys for older messages
  *     NAME.members    the other members' public keys, one per line
+ *     NAME.excluded   the public keys that were locked out, newest first
  *
  * Members learn of a group, new keys and each other through invitations, which are direct messages
  * that match `invitationSchema`.
@@ -33,6 +34,8 @@ export interface Group {
   readonly keys: readonly Uint8Array[];
   /** Public keys of the other members, in hex. */
   readonly members: readonly string[];
+  /** Public keys that were locked out and not invited again, newest first. */
+  readonly excluded?: readonly string[];
   /** Why the group's files are unusable, if they are. */
   readonly error: string | null;
 }
@@ -53,7 +56,7 @@ export function groupsIn(folder: string): Group[] {
       const name = file.slice(0, -'.key'.length);
       try {
         const keys = readGroupKeys(join(folder, file));
-        return { name, keys, members: membersOf(folder, name), error: null };
+        return { name, keys, ...listsOf(folder, name), error: null };
       } catch (error) {
         const found = errorMessage(error);
         return { name, keys: [], members: [], error: found };
@@ -65,7 +68,7 @@ export function groupsIn(folder: string): Group[] {
 export function readGroup(folder: string, name: string): Group & { readonly key: Uint8Array } {
   const keys = readGroupKeys(join(folder, `${nameOf(name)}.key`));
   const [key = new Uint8Array()] = keys;
-  return { name, keys, key, members: membersOf(folder, name), error: null };
+  return { name, keys, key, ...listsOf(folder, name), error: null };
 }
 
 export function nameOf(name: string): string {
@@ -77,12 +80,17 @@ export function nameOf(name: string): string {
   );
 }
 
-function membersOf(folder: string, name: string): string[] {
+const listsOf = (folder: string, name: string) => ({
+  members: publicKeysIn(join(folder, `${name}.members`)),
+  excluded: publicKeysIn(join(folder, `${name}.excluded`)),
+});
+
+function publicKeysIn(file: string): string[] {
   try {
-    const lines = readFileSync(join(folder, `${name}.members`), 'latin1').split('\n');
+    const lines = readFileSync(file, 'latin1').split('\n');
     return lines.filter((line) => /^[0-9a-f]{64}$/.test(line)).slice(0, MEMBERS_MAX);
   } catch (error) {
-    // A manually installed key has no member list.
+    // A manually installed key has no member list, and most groups have excluded nobody.
     if (codeOf(error) === 'ENOENT') return [];
     throw error;
   }
@@ -91,21 +99,27 @@ function membersOf(folder: string, name: string): string[] {
 /** Writes the member list first, so that after a crash no member is left without the key. */
 export async function writeGroup(
   folder: string,
-  { name, keys, members }: Pick<Group, 'name' | 'keys' | 'members'>,
+  { name, keys, members, excluded = [] }: Omit<Group, 'error'>,
 ): Promise<void> {
   const lines = keys.slice(0, KEYS_MAX).map((key) => `${Buffer.from(key).toString('hex')}\n`);
-  const others = [...new Set(members)].slice(0, MEMBERS_MAX).map((key) => `${key}\n`);
+  const listed = (publicKeys: readonly string[]): string =>
+    [...new Set(publicKeys)]
+      .slice(0, MEMBERS_MAX)
+      .map((key) => `${key}\n`)
+      .join('');
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const write = (file: string, text: string): Promise<void> =>
     writeFileAtomic(join(folder, file), text, { mode: 0o600 });
-  await write(`${name}.members`, others.join(''));
+  await write(`${name}.members`, listed(members));
+  if (excluded.length > 0)
+    await write(`${name}.excluded`, listed(excluded.filter((key) => !members.includes(key))));
   await write(`${name}.key`, lines.join(''));
 }
 
 /** Idempotent. */
 export function removeGroup(folder: string, name: string): void {
-  rmSync(join(folder, `${name}.key`), { force: true });
-  rmSync(join(folder, `${name}.members`), { force: true });
+  for (const kind of ['key', 'members', 'excluded'])
+    rmSync(join(folder, `${name}.${kind}`), { force: true });
 }
 
 const invitationSchema = z.strictObject({
@@ -114,6 +128,7 @@ const invitationSchema = z.strictObject({
   /**
    * Null if the sender is leaving the group, or has changed its own key to the one in `members`.
    * A sender that lists its own key twice asks for the group's key; earlier releases change nothing.
+   * If more keys follow, the sender has excluded them instead. 0.4.0 answers that with the group's key.
    */
   key: signingKeySchema.nullable(),
   members: z.array(signingKeySchema).max(MEMBERS_MAX),
@@ -136,8 +151,18 @@ export function invitationIn(text: string | null): Invitation | undefined {
   }
 }
 
+/** The public keys that an update locks out. */
+export const excludedBy = ({ key, members }: Invitation): string[] =>
+  key === null ? members.slice(2) : [];
+
+export const excluding = (group: Group, publicKeys: readonly string[]): Group => ({
+  ...group,
+  members: group.members.filter((member) => !publicKeys.includes(member)),
+  excluded: [...publicKeys, ...(group.excluded ?? [])],
+});
+
 /**
- * Applies a member's update to a group: a new key, a new member list, or the sender leaving.
+ * Applies a member's update to a group: a new key, a new member list, an exclusion, or the sender leaving.
  * Returns undefined if the sender is not a member.
  */
 export function updated(
@@ -147,6 +172,8 @@ export function updated(
   invitation: Invitation,
 ): Group | undefined {
   if (invitation.name !== group.name || !group.members.includes(from)) return undefined;
+  const excluded = excludedBy(invitation);
+  if (excluded.length > 0) return excluding(group, excluded);
   if (invitation.key === null) {
     const others = group.members.filter((member) => member !== from);
     return { ...group, members: [...others, ...invitation.members.slice(0, 1)] };
@@ -157,7 +184,11 @@ export function updated(
   const at = group.keys.findIndex((one) => key.equals(one));
   if (at >= 0) return at > 0 ? group : { ...group, members: [...group.members, ...members] };
   const isOlder = (generationOf(key) ?? Infinity) < (generationOf(group.keys[0] ?? key) ?? 0);
-  if (isOlder) return { ...group, keys: group.keys.toSpliced(1, 0, key) };
+  // A sender who had not heard of an exclusion has given this key to the excluded member.
+  const isLeaked = members.some(
+    (one) => group.excluded?.includes(one) && !group.members.includes(one),
+  );
+  if (isOlder || isLeaked) return { ...group, keys: group.keys.toSpliced(1, 0, key) };
   return { ...group, keys: [key, ...group.keys], members };
 }
 

@@ -17,7 +17,14 @@ import type { GapStore } from '../store/gap-store.ts';
 import type { UserDataStore } from '../store/user-data.ts';
 import { MESSAGES_MAX, findAuthor, findMessage, findMessages, findPeer } from './find.ts';
 import { fillsAhead, placeKeyChange } from './gaps.ts';
-import { changeGroup, groupRows, memberId, sendToAll, type SendDirect } from './group-api.ts';
+import {
+  changeGroup,
+  groupRows,
+  memberId,
+  memberKeysOf,
+  sendToAll,
+  type SendDirect,
+} from './group-api.ts';
 import { groupsIn, readGroup, invitationIn, invitationText } from './groups.ts';
 import type { PeerApi, PostRequest, SendRequest } from './peer-control.ts';
 import { ensureNextKey, useNextKey, type PeerPaths } from './peer-home.ts';
@@ -310,8 +317,10 @@ async function replaceContactKey(
   const { peerId: formerId } = await findPeer(store, nameOrId);
   const peer = peerIdOf(Buffer.from(publicKey, 'hex'));
   if (peer === formerId) return peer;
-  const { [formerId]: formerKey = '' } = await store.keysOf([formerId]);
-  const groups = groupsIn(paths.groups).filter(({ members }) => members.includes(formerKey));
+  const groups = [];
+  for (const group of groupsIn(paths.groups))
+    if ((await memberKeysOf(parts, group, formerId)).length > 0) groups.push(group);
+
   for (const { name } of groups)
     await changeGroup(parts, { name, change: 'rotate', peer: formerId }, send);
   await store.succeed(formerId, publicKey, clock.now());

@@ -13,7 +13,7 @@ import { positionOf } from '../position.ts';
 import { openDirect, openGroup } from '../sealed.ts';
 import { newKeyIn, type OwnKeys } from '../signer.ts';
 import type { UserDataStore } from '../store/user-data.ts';
-import { invitationIn, groupsIn, type Group } from './groups.ts';
+import { excludedBy, invitationIn, groupsIn, type Group } from './groups.ts';
 import { isAcceptance } from './invitations.ts';
 import type { PeerControl } from './peer-control.ts';
 import type { PeerPaths } from './peer-home.ts';
@@ -168,6 +168,7 @@ export function textLine(text: string | null): string | null {
   if (invitation === undefined) return text;
   const { name, key, members } = invitation;
   if (key !== null) return `(shares the group ${name})`;
+  if (excludedBy(invitation).length > 0) return `(excludes a member from ${name})`;
   if (members.length > 1) return `(asks for the key of ${name})`;
   return members.length === 0 ? `(leaves the group ${name})` : `(has a new key in ${name})`;
 }

@@ -25,7 +25,7 @@ import { SyncFlows } from '../sync-flow.ts';
 import { withCheckedArguments } from './arguments.ts';
 import { PEER_API } from './control-socket.ts';
 import { gapProtocol } from './gaps.ts';
-import { followGroups, isReadable } from './group-api.ts';
+import { excludedAmong, followGroups, isReadable } from './group-api.ts';
 import { acceptedBy, isAcceptance } from './invitations.ts';
 import { createPeerApi } from './peer-api.ts';
 import type { CreateFeed, PeerControl, RunningPeer } from './peer-control.ts';
@@ -133,6 +133,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
       root,
       counters,
       isReadable: (envelope) => isReadable(parts, envelope),
+      excludedAmong: (envelopes) => excludedAmong(parts, envelopes),
       renew: (nowMs) => renew(parts, nowMs).catch((error) => warn('repeating keys', error)),
       gaps: gapProtocol(parts),
       report,

@@ -14,13 +14,14 @@ import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import { stateText } from '../../../supervisor/describe.ts';
 import type { Tree } from '../../../supervisor/index.ts';
 import { relayInUse } from '../message-view.ts';
-import { findPeer } from './find.ts';
+import type { UserDataStore } from '../store/user-data.ts';
+import { currentIds, findPeer } from './find.ts';
 import type { SyncPeer, SyncStep } from './peer-control.ts';
 import type { OpenedRelays } from './relays.ts';
 import { iso } from './rows.ts';
 
 export interface RoundParts extends Pick<GossipPorts, 'report'> {
-  readonly store: PeerStore;
+  readonly store: PeerStore & UserDataStore;
   readonly tree: Pick<Supervision, 'send'>;
   readonly root: string;
   readonly clock: Clock;
@@ -62,15 +63,16 @@ export async function* syncRound(
 ): AsyncGenerator<SyncStep> {
   const { store, tree, root, clock, notes, counters, relays } = parts;
   const only = peer === undefined ? undefined : (await findPeer(store, peer)).peerId;
-  const wanted = async (): Promise<PeerRecord[]> =>
-    (await store.peers()).filter(({ peerId }) => only === undefined || peerId === only);
+  const wanted = (await store.peers()).filter(
+    ({ peerId }) => only === undefined || peerId === only,
+  );
 
   const received = (): number => counters.counts().tallies.messagesStored ?? 0;
   const receivedBefore = received();
   const beganAtMs = clock.monotonicNow();
 
   const baselines = new Map<string, Baseline>();
-  for (const record of await wanted()) {
+  for (const record of wanted) {
     const { peerId, queriedAtMs } = record;
     const wasQueried =
       restOfInterval(clock.now(), queriedAtMs) > 0 && notes.now(peerId)?.state !== 'idle';
@@ -94,7 +96,9 @@ export async function* syncRound(
   for (;;) {
     const isLate = clock.monotonicNow() > deadlineMs;
     const peers: SyncPeer[] = [];
-    for (const record of await wanted()) {
+    const records = await store.peers();
+    await followKeyChanges(parts, baselines);
+    for (const record of records) {
       const { peerId, queriedAtMs } = record;
       const baseline = baselines.get(peerId);
       if (baseline === undefined) continue;
@@ -128,6 +132,19 @@ export async function* syncRound(
     lastText = text;
     if (step.isEnded || signal?.aborted === true) return;
     await pause(clock, POLL_MS);
+  }
+}
+
+/** A contact whose key change arrives during the round is queried under its new key. */
+async function followKeyChanges(
+  { store, tree, root }: RoundParts,
+  baselines: Map<string, Baseline>,
+): Promise<void> {
+  const currentId = await currentIds(store);
+  for (const peerId of baselines.keys().map(currentId)) {
+    if (baselines.has(peerId)) continue;
+    baselines.set(peerId, { session: undefined, queriedAtMs: null, early: 'none' });
+    tree.send(`${root}/${SYNC_ID}`, { type: 'sync' });
   }
 }
 

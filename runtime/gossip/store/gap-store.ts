@@ -1,5 +1,6 @@
 /** The store's part in reporting and filling gaps between direct messages. */
 import type { FeedItem } from '../../../actors/gossip/ports/peer-store.ts';
+import { isOptional, type Envelope } from '../../../machines/gossip/envelope.ts';
 import {
   DELIVERY_BYTES_MAX,
   FILL_ITEMS_MAX,
@@ -12,6 +13,7 @@ import {
   addVoid,
   currentId,
   expiries,
+  isVouched,
   KEY_CHANGE,
   moveStreams,
   ownStream,
@@ -28,10 +30,11 @@ import {
   IN_FLIGHT,
   numberIn,
   octets,
+  prefixOf,
   textIn,
   type Row,
 } from './rows.ts';
-import { RULES } from './schema.ts';
+import { ORIGIN, RULES } from './schema.ts';
 import { setRule, succeed } from './user-data.ts';
 
 export type Fill = Pick<GapFill, 'stream' | 'envelopes' | 'vouched' | 'voids'>;
@@ -51,6 +54,8 @@ export interface GapStore {
   fillFor(gap: Gap, nowMs: number): Promise<Fill>;
   /** Call it after storing the fill's envelopes. Idempotent. */
   applyFill(fill: GapFill, changes: KeyChanges, nowMs: number): Promise<void>;
+  /** Returns the posts and group messages that entered the feed distrusted, and are now vouched for. */
+  vouchedLate(messageIds: readonly string[]): Promise<readonly Envelope[]>;
   /** Stops sending these messages to `recipient`. A later receipt still counts. */
   markRefused(recipient: string, messageIds: readonly string[], error: CodedError): Promise<void>;
   /** Returns the oldest numbered messages that entered the feed after the row of `markConfirmed`. */
@@ -66,7 +71,13 @@ const GAPS =
   `FROM held WHERE oldest <> ${KEY_CHANGE} GROUP BY author, stream) AS gaps ` +
   'LEFT JOIN streams USING (author, stream) JOIN held ON held.rowid = newest ' +
   `ORDER BY gaps.author IN (SELECT peer_id FROM peers) DESC, newest DESC LIMIT ${GAPS_MAX}`;
-const NUMBERED = `SELECT id, recipient FROM outbox WHERE ${IN_FLIGHT} AND sequence > 0`;
+/** A post gets no receipt, so it may still be on its way until it expires. */
+const ON_THEIR_WAY =
+  `SELECT id, recipient FROM outbox WHERE (${IN_FLIGHT} AND sequence > 0) OR ` +
+  '(state <> 2 AND arrived_at IS NULL AND id IN (SELECT id FROM messages)) ORDER BY seq';
+const DISTRUSTED =
+  'SELECT text FROM messages JOIN envelopes USING (row) JOIN successors ON peer_id = sender ' +
+  `WHERE prefix = ? AND id = ? AND origin = ${ORIGIN.unnumbered} AND messages.row > successors.row`;
 const PLACE_KEY_CHANGE =
   "INSERT OR REPLACE INTO counters SELECT replace(name, 'sent', 'place'), value FROM counters WHERE name LIKE 'sent %'";
 const REFUSE = `UPDATE outbox SET state = 2, code = ?2, reason = ?3 WHERE id = ?4 AND ${TO_PEER} AND ${IN_FLIGHT}`;
@@ -92,6 +103,14 @@ export const gapStoreOf = (
       applyFill(db, fill, changes, nowMs);
       release(nowMs);
     }),
+  vouchedLate: async (messageIds) =>
+    db.read(() =>
+      [...new Set(messageIds)]
+        .flatMap((id) => db.all(DISTRUSTED, prefixOf(id), octets(id)))
+        .map((row) => envelopeOf(row['text']))
+        .filter(({ header }) => header.kind === 'group' || isOptional(header))
+        .filter((envelope) => isVouched(db, envelope)),
+    ),
   markRefused: (recipient, messageIds, { code, message }) =>
     db.write(() => {
       for (const id of messageIds) db.run(REFUSE, octets(recipient), code, message, octets(id));
@@ -105,7 +124,7 @@ function placeKeyChange(db: GroupDatabase, nowMs: number) {
   db.run(PLACE_KEY_CHANGE);
 
   const fills = new Map<string, Pick<Fill, 'vouched' | 'voids'>>();
-  for (const [to, rows] of Map.groupBy(db.all(NUMBERED), (row) => hexIn(row, 'recipient'))) {
+  for (const [to, rows] of Map.groupBy(db.all(ON_THEIR_WAY), (row) => hexIn(row, 'recipient'))) {
     const position = peekPosition(db, to, nowMs);
     const settled = { first: 0, last: position.oldest - 1, at: 0 };
     const voids = [settled, ...expiries(db, to, position)].slice(0, FILL_ITEMS_MAX);

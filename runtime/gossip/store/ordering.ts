@@ -166,6 +166,23 @@ const lacksVoucher = (db: GroupDatabase, [author]: Stream, { header }: Envelope)
   currentId(db, header.sender_id) !== header.sender_id &&
   !db.get('SELECT 1 FROM vouched WHERE author = ? AND id = ?', author, octets(header.message_id));
 
+/** Whether a former key signed the message, and the current key vouches for it. */
+export const isVouched = (db: GroupDatabase, { header }: Envelope): boolean =>
+  db.get(
+    'SELECT 1 FROM successors JOIN vouched ON author = successor WHERE peer_id = ? AND id = ?',
+    octets(header.sender_id),
+    octets(header.message_id),
+  ) !== undefined;
+
+/** Keeps a message that arrived before its author's key change trusted when it gets a later row. */
+export function keepTrusted(db: GroupDatabase, row: number): void {
+  db.run(
+    'INSERT OR IGNORE INTO vouched SELECT successor, id, expires_at FROM messages ' +
+      'JOIN successors ON peer_id = sender WHERE messages.row = ?1 AND successors.row >= ?1',
+    row,
+  );
+}
+
 /** Whether a held message competes with a trusted one for its number. */
 const hasRival = (db: GroupDatabase, stream: Stream, sequence: number): boolean =>
   db

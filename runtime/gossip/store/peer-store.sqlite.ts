@@ -45,6 +45,8 @@ import {
   defer,
   deferKeyChange,
   expiries,
+  isVouched,
+  keepTrusted,
   nextPosition,
   passOver,
   release,
@@ -360,6 +362,7 @@ export async function openPeerStore(
         for (const { id, envelope } of items) {
           const [old, next] = [octets(id), octets(envelope.header.message_id)];
           const row = Number(db.get(ROW_OF, prefixOf(id), old)?.['row'] ?? 0);
+          keepTrusted(db, row);
           db.run('DELETE FROM messages WHERE row = ?', row);
           db.run('DELETE FROM envelopes WHERE row = ?', row);
           if (!next.equals(old))
@@ -535,6 +538,7 @@ function settle(
   );
   const hasEnded = db.get('SELECT 1 AS one FROM ended LIMIT 1') !== undefined;
   const hasQuarantined = db.get('SELECT 1 AS one FROM quarantine LIMIT 1') !== undefined;
+  const hasVouchers = db.get('SELECT 1 AS one FROM vouched LIMIT 1') !== undefined;
   const isEnded = (id: Buffer): boolean =>
     db.get('SELECT 1 AS one FROM ended WHERE id = ?', id) !== undefined;
   /** Caches the batch's few authors. A key is kept until its owner's last message expires. */
@@ -581,6 +585,7 @@ function settle(
     const position = from === header.sender_id ? undefined : positionOf(envelope);
     if (position) release(db, nowMs, append, { author: defer(db, envelope, position, nowMs) });
     else if (place) deferKeyChange(db, envelope, place, nowMs);
+    else if (hasVouchers && isVouched(db, envelope)) append(envelope, 0, 0, ORIGIN.vouched);
     else append(envelope);
     const newKey = newKeyIn(envelope);
     if (newKey === undefined) return 'stored';

@@ -207,5 +207,7 @@ export const feedItemOf = (row: Row): FeedItem => ({
   isVerified: row['verified'] === 1,
   storedAtMs: numberIn(row, 'stored_at'),
   ...(Boolean(row['missed']) && { missed: numberIn(row, 'missed') }),
-  ...(row['origin'] === ORIGIN.proven && { isInSequence: true }),
+  ...((row['origin'] === ORIGIN.proven || row['origin'] === ORIGIN.vouched) && {
+    isInSequence: true,
+  }),
 });

@@ -214,7 +214,8 @@ export const GAP_ADDITIONS = `
 /**
  * Values of `messages.origin`. A `proven` message has its place in its author's sequence, whichever
  * key signed it. A `doubtful` one has none, so it gets no receipt and the next one counts it as missed.
+ * A `vouched` one has no number, and is known to come before its author's key change.
  */
-export const ORIGIN = { unnumbered: 0, proven: 1, doubtful: 2 } as const;
+export const ORIGIN = { unnumbered: 0, proven: 1, doubtful: 2, vouched: 3 } as const;
 
 export const MIGRATIONS = [VERSION_1, VERSION_2, VERSION_3, VERSION_4, VERSION_5];

@@ -6,68 +6,18 @@ import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
 import { FILLS_GAPS, positionBytes, positionOf } from '../../../../runtime/gossip/position.ts';
 import { sealDirect } from '../../../../runtime/gossip/sealed.ts';
 import { OwnKeys } from '../../../../runtime/gossip/signer.ts';
-import { isWritingFiles, OutagePeer } from '../../../simulation/outage-peer.ts';
-import { SimNetwork } from '../../../simulation/sim-network.ts';
-import { SimRelay } from '../../../simulation/sim-relay.ts';
+import type { OutagePeer } from '../../../simulation/outage-peer.ts';
 import { signWithoutFlags } from '../../../support/gossip/envelopes.ts';
-import { scratch } from '../../../support/scratch.ts';
-import { seededRandom } from '../../../support/supervised.ts';
-import { settle, VirtualClock } from '../../../support/virtual-clock.ts';
-
-class LossyRelay extends SimRelay {
-  loses = (_envelope): boolean => false;
-
-  override post(poster, mail) {
-    return mail.flatMap((item) =>
-      this.loses(item.envelope) ? { type: 'accepted' } : super.post(poster, [item]),
-    );
-  }
-}
+import { lossyWorld } from '../../../support/gossip/lossy-world.ts';
 
 const upTo = (sequence: number) => (envelope) => positionOf(envelope)?.sequence <= sequence;
 
 async function pair() {
-  const folder = scratch();
-  const clock = new VirtualClock();
-  const random = seededRandom(1);
-  const relay = new LossyRelay(() => clock.now(), random);
-  const violations: string[] = [];
-  const network = new SimNetwork(clock, random, relay);
-  const world = {
-    clock,
-    random,
-    network,
-    folder: folder.path,
-    calls: 0,
-    violate: (what) => violations.push(what),
-  };
-
-  const [ann, bob] = ['ann', 'bob'].map((name) => new OutagePeer(world, name));
-  bob.isRestorable = true;
-  for (const peer of [ann, bob]) await peer.open().then(() => peer.start());
-  await ann.api.addPeer({ publicKey: bob.own.publicKey, name: 'bob' });
-  await bob.api.addPeer({ publicKey: ann.own.publicKey, name: 'ann' });
-
-  /** Lets time pass while only these peers run. */
-  const run = async (online: OutagePeer[], ms = 3_000) => {
-    for (const peer of [ann, bob]) peer[online.includes(peer) ? 'start' : 'kill']();
-    const endMs = clock.now() + ms;
-    for (clock.setTimeout(() => {}, ms); ; await clock.step()) {
-      do await settle(2);
-      while (world.calls > 0 || isWritingFiles());
-      if (clock.now() >= endMs) return;
-    }
-  };
-  await run([ann, bob]);
+  const world = await lossyWorld();
+  const { ann, bob } = world;
 
   return {
-    ann,
-    bob,
-    relay,
-    clock,
-    folder,
-    violations,
-    run,
+    ...world,
     send: (text: string, ttlSeconds?: number) => ann.api.send({ to: 'bob', text, ttlSeconds }),
     read: () =>
       bob.readOfContacts
@@ -75,11 +25,6 @@ async function pair() {
         .map(({ text, missed }) => `${text[0]}${missed}`)
         .join(' '),
     progress: async () => (await ann.api.messages({ kind: 'direct' })).map(progressOf),
-    [Symbol.asyncDispose]: async () => {
-      for (const peer of [ann, bob]) await peer.close();
-      folder[Symbol.dispose]();
-      expect(violations).toEqual([]);
-    },
   };
 }
 

@@ -73,6 +73,16 @@ describe('PeerApi.rotateKey', () => {
     }
   });
 
+  it('does not drop the contact from a sync that has begun', { tags: ['slow'] }, async () => {
+    await using at = await contactsWorld();
+    await at.alice.stop();
+    await at.offline('alice', (alice) => alice.rotateKey());
+    const round = Array.fromAsync(at.bob.syncNow({ peer: 'alice' }));
+    await using alice = await at.start('alice');
+    const { peerId } = await alice.info();
+    expect((await round).at(-1)?.peers).toMatchObject([{ peerId, outcome: 'done' }]);
+  });
+
   // The inbox of a former key is looked into now and then: nobody wakes its owner.
   it(
     'tells a peer the new key if that peer adds the contact by its old key',

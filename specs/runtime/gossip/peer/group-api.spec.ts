@@ -1,0 +1,127 @@
+/** Groups whose members are offline while keys and memberships change. */
+import { describe, expect, it } from 'vitest';
+import { metaCodec } from '../../../../runtime/gossip/meta-codec.ts';
+import type { OutagePeer } from '../../../simulation/outage-peer.ts';
+import { lossyWorld } from '../../../support/gossip/lossy-world.ts';
+
+const change = ({ api }: OutagePeer, kind: string, other?: OutagePeer) =>
+  api.group({ name: 'ops', change: kind, peer: other?.own.peerId });
+const say = ({ api }: OutagePeer, text: string) => api.send({ group: 'ops', text });
+const heard = async ({ api }: OutagePeer) =>
+  (await api.messages({ kind: 'group' })).filter(({ isOwn }) => !isOwn).map(({ text }) => text);
+const trusted = (peer: OutagePeer) => peer.readOfContacts.map(({ text }) => text);
+
+async function invited(...moreNames: string[]) {
+  const at = await lossyWorld(...moreNames);
+  await change(at.ann, 'create');
+  for (const peer of at.peers.slice(1)) await change(at.ann, 'invite', peer);
+  await at.run(at.peers);
+  return at;
+}
+
+async function joined(...moreNames: string[]) {
+  const at = await invited(...moreNames);
+  for (const peer of at.peers.slice(1)) await change(peer, 'join');
+  return at;
+}
+
+describe('a member who changed its key before joining', { tags: ['slow'] }, () => {
+  it.each([
+    ['is excluded', ({ ann, bob }) => change(ann, 'rotate', bob)],
+    ['leaves', ({ bob }) => change(bob, 'leave')],
+  ])('gets no more messages once it %s', async (_, remove) => {
+    await using at = await invited();
+    await at.bob.api.rotateKey();
+    await at.run(at.peers, 20_000);
+    await change(at.bob, 'join');
+
+    await remove(at);
+    await at.run(at.peers);
+    await say(at.ann, 'secret');
+    await at.run(at.peers, 20_000);
+    expect(await heard(at.bob)).toEqual([]);
+  });
+});
+
+describe('an excluded member', { tags: ['slow'] }, () => {
+  it('cannot write, even to a member who was offline, until it is invited again', async () => {
+    await using at = await joined('eve');
+    const [ann, bob, eve] = at.peers;
+    await at.run([ann, eve]);
+    for (const act of [
+      () => say(eve, 'before'),
+      () => change(ann, 'rotate', eve),
+      () => say(eve, 'outside'),
+    ]) {
+      await act();
+      await at.run([ann, eve]);
+    }
+    await at.run(at.peers);
+    expect([await heard(ann), await heard(bob)]).toEqual([['before'], ['before']]);
+
+    await change(ann, 'invite', eve);
+    await at.run(at.peers);
+    await say(eve, 'back');
+    await at.run(at.peers);
+    for (const peer of [ann, bob]) expect(await heard(peer)).toContain('back');
+  });
+
+  it.each([1, 2])('stays out if an offline member makes %i new keys', async (count) => {
+    await using at = await joined('eve');
+    const [ann, bob, eve] = at.peers;
+    // No time passes, so neither hears of the other.
+    await change(ann, 'rotate', eve);
+    for (let made = 0; made < count; made++) await change(bob, 'rotate');
+    await at.run(at.peers);
+
+    for (const peer of [ann, bob]) await say(peer, peer.name);
+    await at.run(at.peers);
+    expect(await Promise.all(at.peers.map(heard))).toEqual([['bob'], ['ann'], []]);
+  });
+});
+
+describe("a message from before its author's key change", { tags: ['slow'] }, () => {
+  it.each(['first', 'last'])(
+    'is trusted if the change overtakes it, and its voucher comes %s',
+    async (order) => {
+      await using at = await joined();
+      const { ann, bob, relay } = at;
+      const fills = [];
+      const delaysFill = (envelope) =>
+        order === 'last' &&
+        envelope.header.kind === 'meta' &&
+        metaCodec.decode(envelope.body).type === 'gap_fill' &&
+        fills.push(envelope) > 0;
+      const late = [await say(ann, 'report'), await ann.api.post({ text: 'notice' })];
+      relay.loses = (envelope) =>
+        delaysFill(envelope) || late.some(({ id }) => id === envelope.header.message_id);
+      await ann.api.rotateKey();
+      await at.run(at.peers);
+
+      relay.loses = () => false;
+      await at.run(at.peers, 16 * 60_000);
+      if (order === 'last') {
+        expect(trusted(bob)).not.toContain('report');
+        relay.post(
+          { id: ann.own.peerId, publicKey: ann.own.publicKey },
+          fills.map((envelope) => ({ envelope, recipient: bob.own.peerId })),
+        );
+        await at.run(at.peers, 20_000);
+      }
+      expect(trusted(bob)).toEqual(expect.arrayContaining(['report', 'notice']));
+    },
+  );
+
+  it('is trusted if it becomes readable after the change', async () => {
+    await using at = await invited();
+    for (const act of [
+      () => say(at.ann, 'report'),
+      () => at.ann.api.rotateKey(),
+      () => change(at.bob, 'join'),
+    ]) {
+      await act();
+      await at.run(at.peers);
+    }
+    expect(trusted(at.bob)).toContain('report');
+  });
+});
