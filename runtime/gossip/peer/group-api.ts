@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { sendReceipts } from '../../../actors/gossip/receipts.ts';
 import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
 import type { GroupView } from '../message-view.ts';
@@ -83,8 +84,23 @@ async function rotate(
   return next;
 }
 
+const queues = new WeakMap<RowParts['store'], ReturnType<typeof serialize>>();
+
+/** Runs one change of a peer's group files at a time, because each writes back all that it has read. */
+function inTurn<Result>({ store }: RowParts, change: () => Promise<Result>): Promise<Result> {
+  const queue = queues.get(store) ?? serialize();
+  queues.set(store, queue);
+  return queue(change);
+}
+
 /** Rejects with MESH_ERR_PEER_GROUP, MESH_ERR_PEER_UNKNOWN or MESH_ERR_SEALED_GROUP_KEY. */
-export async function changeGroup(
+export const changeGroup = (
+  parts: RowParts,
+  request: GroupRequest,
+  send: SendDirect,
+): Promise<GroupView> => inTurn(parts, () => applyRequest(parts, request, send));
+
+async function applyRequest(
   parts: RowParts,
   { name: requestedName, change, peer = '' }: GroupRequest,
   send: SendDirect,
@@ -242,7 +258,7 @@ export function followGroups(
           else if (!isReadable(parts, envelope)) await askForKeys(parts, envelope, send);
           continue;
         }
-        const key = await applyUpdate(parts, envelope, send);
+        const key = await inTurn(parts, () => applyUpdate(parts, envelope, send));
         if (key) invited.keys = [Buffer.from(key, 'hex'), ...invited.keys].slice(0, KEYS_MAX);
         await onDirect(envelope);
       }

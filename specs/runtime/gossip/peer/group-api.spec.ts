@@ -44,6 +44,12 @@ describe('a member who changed its key before joining', { tags: ['slow'] }, () =
 });
 
 describe('an excluded member', { tags: ['slow'] }, () => {
+  it('stays out if the same peer changes the group concurrently', async () => {
+    await using at = await invited('eve');
+    await Promise.all(at.peers.slice(1).map((peer) => change(at.ann, 'rotate', peer)));
+    expect((await at.ann.api.info()).groups).toMatchObject([{ members: [] }]);
+  });
+
   it('cannot write, even to a member who was offline, until it is invited again', async () => {
     await using at = await joined('eve');
     const [ann, bob, eve] = at.peers;
