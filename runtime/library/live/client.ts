@@ -242,14 +242,15 @@ export function connect(
     });
 
   /**
-   * Someone else may sign in while a failure delays an event, so such an event names its author. Other
+   * Someone else may sign in while an event is delayed, so such an event names its author. Other
    * events do not, because the stream may be older than the session. `Accept` needs no CORS setting.
    */
   function rememberAuthor(): () => object {
     const author = feed?.author;
     const failedBefore = failedPosts;
+    const lateMs = performance.now() + STALL_MS;
     return () =>
-      author && failedPosts > failedBefore
+      author && (failedPosts > failedBefore || performance.now() > lateMs)
         ? { accept: `*/*, application/json;author=${author}` }
         : {};
   }
@@ -269,7 +270,7 @@ export function connect(
     return (await shown(rev)) ? { isHandled } : { isHandled, isBehind: true };
   }
 
-  return { getSnapshot: () => snapshot, subscribe, send, reconnect: () => feed?.restart() };
+  return { getSnapshot: () => snapshot, subscribe, send, reconnect: () => feed?.start() };
 }
 
 type AnyEvent = { readonly type: string; readonly [field: string]: unknown };

@@ -50,7 +50,7 @@ export class Feed implements Follower {
   isStreaming = false;
   /** Identifies the user whose view is shown. */
   author: string | undefined;
-  readonly #budget: ReturnType<typeof budgetFor>;
+  #budget!: ReturnType<typeof budgetFor>;
   readonly #url: string;
   readonly #fetch: Fetch;
   readonly #listener: Listener;
@@ -72,9 +72,16 @@ export class Feed implements Follower {
     this.#url = url;
     this.#fetch = fetch;
     this.#listener = listener;
-    this.#budget = budgetFor(url);
-    this.#budget.add(this);
-    this.#isRunning = true;
+    this.start();
+  }
+
+  /** Unlike `restart`, this also works after `stop`. */
+  start(): void {
+    if (!this.#isRunning) {
+      this.#budget = budgetFor(this.#url);
+      this.#budget.add(this);
+      this.#isRunning = true;
+    }
     this.restart();
   }
 

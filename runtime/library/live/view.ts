@@ -17,10 +17,14 @@ export const isAllowed = ({ allow }: Viewing, context: unknown, user: unknown): 
 export const viewFor = ({ view }: Viewing, context: unknown, user: unknown): unknown =>
   context === undefined ? undefined : synchronous('view', view(context, user));
 
-/** Undefined for an object without an `id`, whose other fields may change within one session. */
+/** The fields by which common session libraries identify a user, the most stable first. */
+const ID_FIELDS = ['id', 'sub', 'userId', 'uid', '_id', 'username', 'email', 'name'];
+
+/** Undefined for an object without any of them, whose other fields may change within one session. */
 export function authorOf(user: unknown): string | undefined {
-  const { id = user } = user as { id?: unknown };
-  if (typeof id !== 'string' && typeof id !== 'number') return undefined;
+  const candidates = [user, ...ID_FIELDS.map((field) => (user as Record<string, unknown>)[field])];
+  const id = candidates.find((value) => typeof value === 'string' || typeof value === 'number');
+  if (id === undefined) return undefined;
   return hash('sha256', `author/${id}`, 'base64url').slice(0, 22);
 }
 

@@ -184,3 +184,53 @@ it.each([
   await ref.send(add(3));
   expect(ref.numbers()).toEqual(numbers);
 });
+
+it.each(['sub', 'userId', 'email'])('recognizes the author by the field %s', async (field) => {
+  let user = { [field]: 'ann' };
+  await using rooms = await startRooms({ user: () => user });
+  const fetch = vi.fn(rooms.request);
+  const ref = rooms.follow('/1', { fetch });
+  await until(() => connectionOf(ref) === 'live');
+  fetch.mockImplementationOnce(async () => {
+    user = { [field]: 'bob' };
+    throw new TypeError('lost');
+  });
+
+  await expect(ref.send(add(1))).rejects.toMatchObject({ status: 403 });
+});
+
+it('keeps the author of an event that waits behind a slow one', async () => {
+  let user = 'ann';
+  await using rooms = await startRooms({ user: () => user });
+  const fetch = vi.fn(rooms.request);
+  const ref = rooms.follow('/1', { fetch });
+  await until(() => connectionOf(ref) === 'live');
+  const now = performance.now.bind(performance);
+  using clock = vi.spyOn(performance, 'now');
+  fetch.mockImplementationOnce(async (...all) => {
+    const response = await rooms.request(...all);
+    user = 'bob';
+    clock.mockImplementation(() => now() + 3500);
+    return response;
+  });
+
+  const results = await Promise.allSettled([ref.send(add(1)), ref.send(add(2))]);
+  expect(results).toMatchObject([{ value: { isHandled: true } }, { reason: { status: 403 } }]);
+});
+
+it('shows a finished actor as the next user may see it after `reconnect`', async () => {
+  let user = 'boss';
+  await using rooms = await startRooms({ user: () => user });
+  const ref = rooms.follow('/1');
+  await ref.send({ type: 'end' });
+  await until(() => connectionOf(ref) === 'closed');
+  expect(ref.getSnapshot().context.secret).toBe('hidden');
+
+  user = 'ann';
+  ref.reconnect();
+  await until(() => connectionOf(ref) === 'closed' && !ref.getSnapshot().context.secret);
+
+  user = undefined;
+  ref.reconnect();
+  await until(() => connectionOf(ref) === 'refused');
+});
