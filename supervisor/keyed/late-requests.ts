@@ -1,10 +1,10 @@
 /** Looks up the recipients of requests that are about to time out, so that their errors can say why. */
 import type { Asks, Explanation } from '../delivery/asks.ts';
 import { actorPathOf } from '../child-path.ts';
-import { PAUSED, type ActorHealth } from './admin/operations-store.ts';
+import { PAUSED, type ActorHealth, type Gauges } from './admin/operations-store.ts';
 import { crashIn } from './admin/last-crash.ts';
 import { Loop, type ClusterScope } from './loop.ts';
-import { BATCH_MAX, RECEIPT_SUFFIX } from './store.ts';
+import { BATCH_MAX, RECEIPT_SUFFIX, SLOTS } from './store.ts';
 
 function explanationOf(
   { code, reason, crash }: ActorHealth,
@@ -24,6 +24,17 @@ function explanationOf(
   return isRecent ? { message: `The actor keeps crashing: ${last.error}`, hint } : undefined;
 }
 
+/** Explains why a healthy actor may not have received a request. */
+function delayOf(gauges: Gauges, path: string, waitedMs: number): Explanation | undefined {
+  const hint = 'Run `mesh cluster ls JOURNAL` to see the processes and the queued messages.';
+  const supervisor = gauges.supervisors.find((one) => path.startsWith(`${one.path}/`));
+  if (supervisor?.unowned === SLOTS)
+    return { message: `No process runs the actors of ${supervisor.path}.`, hint };
+
+  const isBehind = gauges.waiting >= BATCH_MAX && gauges.unparkedMs >= waitedMs;
+  return isBehind ? { message: `At least ${BATCH_MAX} messages are queued.`, hint } : undefined;
+}
+
 export function explainLateRequests(
   scope: ClusterScope,
   asks: Asks,
@@ -38,10 +49,16 @@ export function explainLateRequests(
 
     const byPath = Map.groupBy(requests, ({ path }) => path);
     // The other loops report an outage, and a retry would come too late.
-    const actors = await store.health([...byPath.keys()]).catch(() => []);
+    const nowMs = clock.now();
+    const [actors, gauges] = await Promise.all([
+      store.health([...byPath.keys()]).catch(() => []),
+      store.gauges(BATCH_MAX).catch(() => undefined),
+    ]);
     for (const health of actors)
       for (const { address, askedAtMs } of byPath.get(health.path) ?? []) {
-        const explanation = explanationOf(health, askedAtMs);
+        const explanation =
+          explanationOf(health, askedAtMs) ??
+          (gauges && delayOf(gauges, health.path, nowMs - askedAtMs));
         if (explanation) asks.explain(address, explanation);
       }
     return Infinity;
