@@ -369,6 +369,7 @@ export async function connectTo(
         // The lock is transaction-scoped, so it works through a pooler. A paused process loses it.
         await query(`BEGIN ISOLATION LEVEL READ COMMITTED;
           SET LOCAL idle_in_transaction_session_timeout = ${CONNECT_MS};
+          SET LOCAL lock_timeout = 0;
           SELECT pg_advisory_xact_lock(hashtext('mycelium ${schema}'))`);
         const result = await work(query);
         await query('COMMIT');
