@@ -143,6 +143,19 @@ export function clusterOperationsSuite(start) {
     expect(await itemsOf(tree, ORDER)).toEqual([2, 3]);
   });
 
+  it('erases the dead letters that a deleted actor has left, and no others', async () => {
+    const tree = await start(shopOf());
+    const paths = [ORDER, `${ORDER}0`];
+    await settle(tree, paths);
+    await sendAll(tree, paths, { type: 'crash' });
+    await delivered(tree);
+    await tree.cluster.delete(ORDER);
+
+    expect(await tree.cluster.delete(ORDER)).toEqual(ONE);
+    expect(pathsOf(await tree.cluster.deadLetters(POOL))).toEqual([`${ORDER}0`]);
+    expect(await refusal(tree.cluster.delete(ORDER))).toBe('MESH_ERR_CLUSTER_NOT_FOUND');
+  });
+
   it('deletes the event ids and quarantined snapshots of an actor, and notifies its subscribers', async () => {
     const tree = await start(shopOf());
     const send = () => tree.sendDurably(ORDER, add(1), { ...WAIT, id: 'one' });

@@ -50,6 +50,19 @@ export class Cleaner {
     this.#loop.wake();
   }
 
+  /**
+   * Called before actors are loaded. A SQLite tree has no heartbeats, so after a quiet period it
+   * still has the actors that have expired. An ordinary turn would come after the load.
+   */
+  catchUp(): void {
+    const { clock, pollMs } = this.#scope;
+    if (pollMs < Infinity || clock.monotonicNow() - this.#cleanedMs < CLEAN_UP_MS) return;
+    this.#loop.interject(async () => {
+      this.#cleanedMs = clock.monotonicNow();
+      if ((await this.#turn()) === 0) this.#loop.wake();
+    });
+  }
+
   stop(): void {
     this.#loop.stop();
   }

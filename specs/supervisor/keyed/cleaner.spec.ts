@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { startTestTree } from '../../../runtime/library/testing/index.ts';
-import { add, shopOf } from '../../support/keyed/shop.ts';
+import { add, itemsOf, shopOf } from '../../support/keyed/shop.ts';
 
 const DAY = 24 * 3_600_000;
 
@@ -56,4 +56,32 @@ describe('Cleaner', () => {
       expect((await cleanUp(keyed, 400 * DAY)).kept).toEqual(['crash', 1, 2, 3]);
     },
   );
+});
+
+describe('an actor that expires in a quiet tree', () => {
+  const ORDER = 'shop/order/1';
+
+  async function expired() {
+    const tree = await startTestTree(
+      shopOf({ keyed: { keepFinishedMs: DAY, log: { keepMs: 9 * DAY } } }),
+    );
+    await tree.sendDurably(ORDER, { type: 'close' }, { id: 'one' });
+    await tree.advance(2 * DAY);
+    return tree;
+  }
+
+  it('is replaced by the first message', async () => {
+    await using tree = await expired();
+    expect(await itemsOf(tree, ORDER)).toEqual([]);
+  });
+
+  it('cannot be read, and `delete` erases its log and event ids', async () => {
+    await using tree = await expired();
+    expect(await tree.read(ORDER)).toBeUndefined();
+    expect(await tree.cluster.events(ORDER)).not.toEqual([]);
+
+    await tree.cluster.delete(ORDER);
+    expect(await tree.cluster.events(ORDER)).toEqual([]);
+    expect(await tree.sendDurably(ORDER, add(1), { id: 'one' })).toEqual({ isDuplicate: false });
+  });
 });

@@ -62,6 +62,8 @@ it('admin commands are refused while an earlier release runs, and its records ar
   for (const target of [ORDERS[0], WAITING])
     expect(await outcome(world, cluster.pause(target))).toBe('MESH_ERR_CLUSTER_PROCESS_OLDER');
   await world.run(2000);
+  const suspended = { supervisor: POOL, suspended: true };
+  expect(await outcome(world, cluster.resume(suspended))).toMatchObject({ queued: 0 });
   expect(await outcome(world, cluster.pause(WAITING))).toBe('MESH_ERR_CLUSTER_INDEX_INCOMPLETE');
   expect(await outcome(world, cluster.count(POOL))).toContainEqual({
     state: 'unknown',
