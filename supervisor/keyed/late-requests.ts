@@ -48,10 +48,10 @@ export function explainLateRequests(
     if (requests.length === 0) return Infinity;
 
     const byPath = Map.groupBy(requests, ({ path }) => path);
-    // The other loops report an outage, and a retry would come too late.
     const nowMs = clock.now();
     const [actors, gauges] = await Promise.all([
       store.health([...byPath.keys()]).catch(() => []),
+      // The other loops report an outage, and a retry would come too late.
       store.gauges(BATCH_MAX).catch(() => undefined),
     ]);
     for (const health of actors)
