@@ -209,6 +209,12 @@ describe('the client information forwarded to an instance', () => {
     expect(reply).not.toMatch(/6\.6\.6\.6|ann|front|shop\.test/);
   });
 
+  it('includes no header name with an underscore, except for object metadata', async () => {
+    const reply = await asked([], 'Remote_User: x-amz-meta-\r\nX-Amz-Meta-user_id: 7\r\n');
+    expect(reply).toContain('"X-Amz-Meta-user_id","7"');
+    expect(reply).not.toContain('Remote_User');
+  });
+
   it('is taken from a trusted proxy, without the addresses that its client claimed', async () => {
     const reply = await asked([...LOOPBACK, '10.0.0.0/8'], FORWARDED);
     expect(reply).toContain(
