@@ -75,6 +75,7 @@ export async function receivePush(options: Push, deploy: Deploy): Promise<void> 
       note(options, `To deploy it: git push REMOTE ${shellWord(`${branch}:${deployed}`)}`);
     return;
   }
+  await assertIsCommit(repository, commit, ref);
   const lock = await acquireDeployLock(options, repository);
   try {
     await assertBranchUnchanged(repository, ref, old);
@@ -92,6 +93,19 @@ export async function receivePush(options: Push, deploy: Deploy): Promise<void> 
 const isUnborn = async (repository: string): Promise<boolean> =>
   (await branchOf(repository)) === 'main' &&
   (await gitMaybe(repository, 'rev-parse', '--verify', '--quiet', 'refs/heads/main')) === undefined;
+
+/** Git refuses to point a branch at an annotated tag, but only after its hook has run. */
+async function assertIsCommit(repository: string, object: string, ref: string): Promise<void> {
+  const type = await git(repository, 'cat-file', '-t', object);
+  if (type === 'commit') return;
+  throw deployError(
+    'MESH_ERR_CLI_INPUT',
+    `Git cannot store a ${type} as a branch, so nothing was deployed.`,
+    {
+      hint: `Push the commit of the tag: git push REMOTE ${shellWord(`TAG^{}:${ref}`)}`,
+    },
+  );
+}
 
 async function acquireDeployLock(options: ProgressOptions, repository: string) {
   const deadline = performance.now() + LOCK_TIMEOUT_MS;
@@ -128,7 +142,7 @@ async function assertBranchUnchanged(repository: string, ref: string, old: strin
 async function deployCommit(options: Push, repository: string, deploy: Deploy): Promise<boolean> {
   const { home, app, commit } = options;
   const [subject = '', committedAt = ''] = (
-    await git(repository, 'log', '-1', '--format=%s%n%cI', commit)
+    await git(repository, 'log', '--no-walk', '--format=%s%n%cI', commit)
   ).split('\n');
   const entries = await listCommit(repository, commit);
   assertNoSubmodules(entries);

@@ -149,6 +149,8 @@ async function setUp(
   await git(repository, 'config', 'receive.fsckObjects', 'true');
   await git(repository, 'config', 'receive.denyNonFastForwards', 'false');
   await git(repository, 'config', 'receive.maxInputSize', String(PACK_BYTES_MAX));
+  // CI systems push from shallow clones.
+  await git(repository, 'config', 'receive.shallowUpdate', 'true');
   // Store each push as the pack that was received, because a few small deltas can expand to any size.
   await git(repository, 'config', 'receive.unpackLimit', '1');
   for (const [name, value] of Object.entries(settings))

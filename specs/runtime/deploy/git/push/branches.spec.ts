@@ -17,11 +17,24 @@ describe('receivePush', needs('git'), () => {
     const tree = git('mktree');
     const [commit, other] = ['mine', 'theirs'].map((text) => git('commit-tree', '-m', text, tree));
     git('update-ref', 'refs/heads/main', other);
+    git('tag', '-m', 'Release', 'v1', commit);
+    // The hook of a push from a shallow clone sees a commit without its parent.
+    const input = `${git('cat-file', 'commit', commit)}\n`.replace(
+      '\n',
+      `\nparent ${'1'.repeat(40)}\n`,
+    );
+    const shallow = execFileSync('git', ['hash-object', '-wt', 'commit', '--stdin'], {
+      cwd,
+      input,
+      encoding: 'utf8',
+    }).trim();
     const none = '0'.repeat(commit.length);
     // No mesh is running, so a push that is deployed fails with that reason.
     for (const [push, outcome] of [
       [{}, 'MESH_ERR_CONTROL_UNREACHABLE'],
       [{ old: none }, 'MESH_ERR_CLI_INPUT'],
+      [{ commit: git('rev-parse', 'v1') }, 'MESH_ERR_CLI_INPUT'],
+      [{ commit: shallow }, 'MESH_ERR_CONTROL_UNREACHABLE'],
       [{ commit: none }, 'resolved'],
       ...['tags/main', 'heads/main-2', 'heads/old/main', 'heads/master'].map((name) => [
         { ref: `refs/${name}`, old: none },
@@ -31,5 +44,6 @@ describe('receivePush', needs('git'), () => {
       const request = { home, app: 'site', ref: 'refs/heads/main', old: other, commit, ...push };
       expect(await outcomeOf(receivePush(request)), JSON.stringify(push)).toBe(outcome);
     }
+    expect(git('config', 'receive.shallowUpdate')).toBe('true');
   });
 });
