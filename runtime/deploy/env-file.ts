@@ -197,7 +197,8 @@ function expand(
 ): string {
   const { variables, note, error } = context;
   const keepLiteral = (written: string, found: string): string => {
-    note(`${found}. ${AS_WRITTEN}`);
+    // The mesh replaces a service address when the app starts.
+    if (!/^\$\{?MESH_SERVICE_\w+\}?$/.test(written)) note(`${found}. ${AS_WRITTEN}`);
     return written;
   };
   const braced = (written: string): string => {

@@ -65,7 +65,7 @@ export function addressLines(
       : [`It has no HTTPS certificate yet: ${missing.problem ?? ''}. See mesh status ${app}`]),
     ...(isLocal && isOverSsh
       ? [
-          `That address works only on ${hostname()}. For remote access, give the app a domain: --host shop.example.com`,
+          `That address works only on ${hostname()}. For remote access, give the app a domain: mesh run ${app} ${plan.digest.slice(0, 12)} --host shop.example.com`,
         ]
       : []),
   ];

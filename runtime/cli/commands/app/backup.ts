@@ -208,7 +208,7 @@ export const restore: Run = async (invocation) => {
   );
   if (users.length > 0)
     out.warn(
-      `These users have the access, keys and passkeys that they had at the time of the backup: ${users.join(', ')}. Review them with \`mesh access ls\`. Everyone must log in to the dashboard again.`,
+      `These users have the access, keys and passkeys that they had at the time of the backup: ${users.join(', ')}. Review them with \`mesh access ls\`. On a new server, enable each SSH login with \`mesh access set NAME\`. Everyone must log in to the dashboard again.`,
     );
   if (schedule !== null)
     out.note(

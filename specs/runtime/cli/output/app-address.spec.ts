@@ -54,7 +54,11 @@ describe('otherHosts', () => {
 });
 
 describe('addressLines', () => {
-  const plain = (hosts) => ({ ...statusOf(null, null), plan: { hosts }, certificates: undefined });
+  const plain = (hosts) => ({
+    ...statusOf(null, null),
+    plan: { digest: 'a'.repeat(64), hosts },
+    certificates: undefined,
+  });
   const shop = { host: 'shop.test', path: '/' };
 
   it('warns that a host is unreachable while the mesh listens only on localhost', () => {
