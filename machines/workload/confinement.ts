@@ -10,6 +10,8 @@ export interface Confinement {
   readonly user: number | null;
   /** Directories hidden from the instance, except for the paths listed below. */
   readonly hidden: readonly string[];
+  /** Single files that the instance cannot read. */
+  readonly hiddenFiles?: readonly string[];
   readonly readable: readonly string[];
   /** Directories that the administrator shows to all apps, even inside a home directory. */
   readonly visible?: readonly string[];

@@ -54,6 +54,7 @@ import {
   recordEarlierRelease,
   type EarlierRelease,
 } from '../workload/earlier-release.fs.ts';
+import { recordHiddenKeys } from '../workload/hidden-keys.fs.ts';
 import { createFabric } from '../workload/fabric/fabric.sqlite.ts';
 import { InstanceEvents } from '../workload/instance-events.ts';
 import type { AccessFiles } from '../workload/logs/access-files.fs.ts';
@@ -422,6 +423,8 @@ export async function composeMesh(
 ): Promise<ComposedMesh> {
   const paths = ensureHome(options.home);
   await recordEarlierRelease(paths, lastRelease(paths.home), options.clock ?? systemClock);
+  const tlsKeys = options.edge?.certificateFiles?.map(({ key }) => key) ?? [];
+  await recordHiddenKeys(paths, tlsKeys, options.clock ?? systemClock);
   const https = httpsOf(options, paths);
   const { fill, supervision, tree } = createTreeReference();
 

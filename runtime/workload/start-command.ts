@@ -18,6 +18,7 @@ import {
   readManifest,
   versionOf,
 } from './folder-manifest.ts';
+import { PHP_ROUTER_SETTING } from './php-router.ts';
 import { procfileIn, readProcfile } from './procfile.ts';
 import {
   BEFORE_PROGRAM,
@@ -400,8 +401,14 @@ function byPhp(folder: string, root: string): Found {
       `php -S ignores .htaccess, so anyone can fetch the files that these protect: ${closed.join(', ')}. Move those files out of the served folder, or start Apache from a Procfile.`,
     );
   const served = root === '.' ? DIR : `${DIR}/${root}`;
-  const args = ['-S', `127.0.0.1:${PORT}`, '-t', served, ...PHP_SESSIONS];
-  return { from: `${join(root, 'index.php')}: php -S`, runtime: { command: 'php', args }, notes };
+  const args = ['-S', `127.0.0.1:${PORT}`, '-t', served, ...PHP_SESSIONS, '-d', PHP_ROUTER_SETTING];
+  // With PHP's default of one process, a slow page stalls every visitor.
+  const env = { PHP_CLI_SERVER_WORKERS: '4' };
+  return {
+    from: `${join(root, 'index.php')}: php -S`,
+    runtime: { command: 'php', args, env },
+    notes,
+  };
 }
 
 /** Jar locations: the folder itself, and the output folders of Quarkus, Maven and Gradle. */

@@ -73,9 +73,11 @@ const root = realpathSync(process.argv[2]);
  */
 const hasIndexFallback = process.argv.includes('--index-fallback');
 
-/** Whether the file is a manifest with password hashes, which no visitor may read. */
+/** Whether the file is configuration with variables or password hashes, which no visitor may read. */
 const hasPasswords = async (path) =>
-  /\/mesh\.(json|toml)$/.test(path) && (await readFile(path, 'utf8')).includes('basicAuth');
+  path === join(root, 'apps.toml') ||
+  (/\/(mesh\.json|mesh\.toml|apps\.toml)$/.test(path) &&
+    /\b(basicAuth|env)\b/.test(await readFile(path, 'utf8')));
 
 /** Returns the first of these files that exists. Files outside the folder are ignored. */
 async function find(...paths) {

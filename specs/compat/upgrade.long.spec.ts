@@ -124,7 +124,9 @@ for (const release of RELEASES.slice(repetitions(-1, RELEASES.indexOf('495ea170'
         expect(stdout).toBe(hostname());
         expect(stderr).toMatch(/install\.md:\n(- .*\n)+Servers to upgrade:/);
       }
-      expect((await json('upgrade')).steps ?? []).toEqual([]);
+      // Without root, every app gets a step about the user's keys.
+      const { steps = [] } = await json('upgrade');
+      expect(steps.filter(({ step }) => !step.includes('.ssh'))).toEqual([]);
       await moreEvents();
       expect([await get('/library'), await pids()]).toEqual([release, before]);
       await mesh(ROOT, 'run', 'bank', 'bank');

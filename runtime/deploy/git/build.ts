@@ -14,6 +14,7 @@ import { logLineText } from '../../../machines/kernel/terminal-text.ts';
 import { execute } from '../../system/execute.ts';
 import { homeIdOf, homePaths } from '../../system/home.ts';
 import { openCopier } from '../../workload/data/copier.ts';
+import { hiddenKeys } from '../../workload/hidden-keys.fs.ts';
 import { appUser } from '../../workload/process/app-user.ts';
 import { commandLineOf } from '../../workload/process/processes.execa.ts';
 import { PATH_DEFAULT } from '../../workload/process/program.ts';
@@ -54,6 +55,7 @@ export interface BuildDirs {
   /** Null if apps do not run as dedicated users. */
   readonly user: number | null;
   readonly hidden: readonly string[];
+  readonly hiddenFiles: readonly string[];
   readonly readable: readonly string[];
 }
 
@@ -79,12 +81,15 @@ export function createBuildDirs(home: string, app: string): BuildDirs {
   for (const folder of [dirs.files, dirs.temp, dirs.home])
     mkdirSync(folder, { recursive: true, mode: 0o700 });
   const boundary = ['package.json', 'signed-modules.cjs'].map((name) => join(instances, name));
+  const state = [home, dirname(instances)];
+  const keys = user === null ? hiddenKeys(home, 'build', state) : { folders: [], files: [] };
   return {
     app,
     user,
     ...dirs,
     staging,
-    hidden: [home, dirname(instances)],
+    hidden: [...keys.folders, ...state],
+    hiddenFiles: keys.files,
     readable: [...boundary, dirs.passwd].filter((path) => existsSync(path)),
   };
 }
@@ -207,7 +212,7 @@ const chownTree = (user: number, folders: readonly string[]) =>
   execute('chown', ['-hR', `${user}:${user}`, '--', ...folders]);
 
 async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string): Promise<void> {
-  const { app, files, home, temp, passwd, user, hidden, readable } = dirs;
+  const { app, files, home, temp, passwd, user, hidden, hiddenFiles, readable } = dirs;
   const searchPath = [process.env['PATH'] ?? PATH_DEFAULT, dirname(process.execPath)].join(':');
   const line = await commandLineOf(
     {
@@ -234,6 +239,7 @@ async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string)
       confinement: {
         user,
         hidden,
+        hiddenFiles,
         readable: [...readable, ...(user === null ? [] : [passwd])],
         writable: [files, home, temp],
         temp,

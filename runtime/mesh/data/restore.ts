@@ -15,6 +15,7 @@ import { tryLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { renewDataFolder } from '../../workload/data-folder.fs.ts';
 import { backupRefused, dataError } from '../../workload/data/errors.ts';
 import { recordEarlierRelease } from '../../workload/earlier-release.fs.ts';
+import { recordHiddenKeys } from '../../workload/hidden-keys.fs.ts';
 import { readSingleServerState } from '../../workload/fabric/own-agents.ts';
 import type { AppStatus } from '../../workload/mesh-status.ts';
 import { createSecrets } from '../../workload/secrets.fs.ts';
@@ -174,6 +175,7 @@ async function installBackup(
     throw dataError('MESH_ERR_BACKUP_REFUSED', `The backup ${id} is incomplete.`);
   const { apps } = readSingleServerState(saved.fabric, systemClock);
   await recordEarlierRelease(saved, release, systemClock);
+  await recordHiddenKeys(saved, [], systemClock);
   // An unreadable list grants no access, and must not prevent the restore.
   const users = (await readUsers(saved.home).catch(() => [])).map(({ name }) => name);
   // Sessions may have been revoked after the backup was made. Passkeys are restored like SSH keys.

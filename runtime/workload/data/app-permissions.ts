@@ -32,12 +32,17 @@ export const hiddenFromApps = (paths: Pick<HomePaths, 'home' | 'instances'>): re
  * File permissions do not protect them from an app that runs as the same user.
  */
 export function keyFolders(except: readonly string[]): string[] {
-  const home = orNull(homedir) ?? '/';
-  const config = process.env['XDG_CONFIG_HOME'] || join(home, '.config');
+  const config = process.env['XDG_CONFIG_HOME'] || inUserHome('.config');
+  return realPathsOutside([sshFolder(), join(config, 'mycelium-mesh')], except);
+}
+
+const inUserHome = (name: string): string => join(orNull(homedir) ?? '/', name);
+export const sshFolder = (): string => inUserHome('.ssh');
+
+/** Resolves the paths that exist, and leaves out those inside `except`. */
+export function realPathsOutside(paths: readonly string[], except: readonly string[]): string[] {
   const excepted = realPaths(except);
-  return realPaths([join(home, '.ssh'), join(config, 'mycelium-mesh')]).filter(
-    (folder) => !excepted.some((one) => isIn(one, folder)),
-  );
+  return realPaths(paths).filter((path) => !excepted.some((one) => isIn(one, path)));
 }
 
 const realPaths = (paths: readonly string[]): string[] =>

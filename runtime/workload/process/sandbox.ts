@@ -267,6 +267,9 @@ function sandboxArgs(
   );
   const empty = [...covered, ...TEMPORARY, SHARED_MEMORY];
   const read = [...readable, ...(needsOwnMount ? [file] : [])].filter(existsSync);
+  const masked = (confinement.hiddenFiles ?? []).filter(
+    (path) => existsSync(path) && !empty.some((folder) => isIn(folder, path)),
+  );
   const dataPaths = data ? [data.to, ...(data.aliases ?? [])] : [];
   // If bubblewrap created these implicitly, only root could access them.
   const parents = new Set(
@@ -283,6 +286,7 @@ function sandboxArgs(
     ...TEMPORARY.filter(existsSync).flatMap((folder) => ['--bind', ownTemp, folder]),
     ...(passwd === null ? [] : ['--ro-bind', source(passwd), '/etc/passwd']),
     ...(hosts !== undefined && existsSync(hosts) ? ['--ro-bind', source(hosts), '/etc/hosts'] : []),
+    ...masked.flatMap((path) => ['--ro-bind', '/dev/null', path]),
     ...covered.flatMap((folder) => ['--tmpfs', folder]),
     ...[...parents].flatMap((folder) => ['--dir', folder]),
     ...read.flatMap((path) => ['--ro-bind', source(path), path]),

@@ -32,10 +32,12 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { instanceFolder, type HomePaths } from '../../system/home.ts';
 import { controlError } from '../../system/socket/errors.ts';
 import { moveDataOutside } from '../data-folder.fs.ts';
-import { hiddenFromApps, keyFolders } from '../data/app-permissions.ts';
+import { hiddenFromApps } from '../data/app-permissions.ts';
 import { ensureData } from '../data/mount.ts';
+import { hiddenKeys } from '../hidden-keys.fs.ts';
 import { hostsFor } from '../hosts-file.fs.ts';
 import { prepareImage } from '../image/prepare.ts';
+import { PHP_ROUTER, PHP_ROUTER_SETTING } from '../php-router.ts';
 import { imagesIn, removeUnusedImages, unpackImage } from '../image/rootfs.ts';
 import { RUNC_CONFIG } from '../image/runc.ts';
 import { assertImageRuns } from '../image/support.ts';
@@ -96,6 +98,7 @@ const IMAGES_UNPACKED = 2;
 const own = (name: string): string =>
   readFileSync(fileURLToPath(new URL(name, import.meta.url)), 'utf8');
 const STATIC_SITE = 'static-site.cjs';
+const PHP_ROUTER_FILE = 'router.php';
 
 /**
  * Files placed in the folder of all instances. They stop Node's search for modules and for a
@@ -105,6 +108,7 @@ const BOUNDARY = [
   ['package.json', '{}\n'],
   ['signed-modules.cjs', own('./signed-modules.cjs')],
   [STATIC_SITE, own('../static-site.cjs')],
+  [PHP_ROUTER_FILE, PHP_ROUTER],
 ] as const;
 
 /** Writes any missing boundary files, and resolves to the NODE_OPTIONS that apps need. */
@@ -281,20 +285,24 @@ function confinementOf(
     files,
     own,
     socket,
+    version,
     ...of
   }: Pick<Confinement, 'user' | 'data' | 'hosts' | 'visible'> &
     Pick<InstalledFiles, 'files' | 'own'> & {
       readonly instance: string;
       readonly socket: string | null;
+      readonly version: Version;
     },
 ): Confinement {
   const destDir = join(instances, instance);
   const boundary = BOUNDARY.map(([name]) => join(instances, name));
   const state = hiddenFromApps({ home, instances });
-  const keys = of.user === null ? keyFolders([...state, ...(of.visible ?? [])]) : [];
+  const keys =
+    of.user === null ? hiddenKeys(home, version, [...state, ...(of.visible ?? [])]) : null;
   return {
     ...of,
-    hidden: [...keys, ...state],
+    hidden: [...(keys?.folders ?? []), ...state],
+    ...(keys && { hiddenFiles: keys.files }),
     readable: [...boundary, destDir, files, join(secretFiles, instance)],
     writable: [
       homeOf(destDir),
@@ -394,11 +402,13 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
         manifest.integrity.files &&
         (await inspect(app, 'pathWithNode', [files, manifest.runtime], { pool }));
       const env: Record<string, string> = { ...manifest.runtime.env, ...(PATH && { PATH }) };
+      const router =
+        args.at(-1) === PHP_ROUTER_SETTING ? [join(paths.instances, PHP_ROUTER_FILE)] : [];
 
       return {
         settings: await launchSettings.keep(instance, digest, manifest),
         command: expand(command),
-        args: args.map(expand),
+        args: [...args.map(expand), ...router],
         env: {
           HOME: homeOf(destDir),
           TMPDIR: tempOf(destDir),
@@ -417,6 +427,7 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
           own,
           data,
           socket,
+          version: { app, digest },
           visible,
           ...hosts,
         }),

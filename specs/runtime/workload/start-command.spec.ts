@@ -192,12 +192,20 @@ describe('findStart', () => {
     [
       'a site in PHP',
       { 'index.php': '', 'style.css': '' },
-      { command: 'php', args: ['-S', '127.0.0.1:{port}', '-t', '{dir}', ...SESSIONS] },
+      {
+        command: 'php',
+        args: ['-S', '127.0.0.1:{port}', '-t', '{dir}', ...SESSIONS, '-d', 'mesh.router=1'],
+        env: { PHP_CLI_SERVER_WORKERS: '4' },
+      },
     ],
     [
       'a site in PHP with packages',
       { 'public/index.php': '', 'composer.lock': '', 'vendor/autoload.php': '' },
-      { command: 'php', args: ['-S', '127.0.0.1:{port}', '-t', '{dir}/public', ...SESSIONS] },
+      {
+        command: 'php',
+        args: ['-S', '127.0.0.1:{port}', '-t', '{dir}/public', ...SESSIONS, '-d', 'mesh.router=1'],
+        env: { PHP_CLI_SERVER_WORKERS: '4' },
+      },
     ],
     [
       'a jar',

@@ -71,13 +71,16 @@ describe('the static file server', () => {
     expect((await pages.ask('/old.htm'))['content-type']).toBe('text/html; charset=utf-8');
   });
 
-  it('hides a manifest that has password hashes', async () => {
+  it('hides configuration that can hold passwords', async () => {
     using pages = await site({
       'mesh.json': '{ "edge": { "basicAuth": ["ada:$2y$05$hash"] } }',
+      'apps.toml': '[apps.db]',
+      'api/mesh.json': '{ "runtime": { "env": { "TOKEN": "secret" } } }',
       'models/mesh.json': '{ "vertices": [] }',
     });
 
-    expect(await pages.short('/mesh.json')).toBe('404 Not found');
+    for (const path of ['/mesh.json', '/apps.toml', '/api/mesh.json'])
+      expect(await pages.short(path)).toBe('404 Not found');
     expect(await pages.short('/models/../%6desh.json')).toBe('404 Not found');
     expect(await pages.short('/models/mesh.json')).toBe('200 { "vertices": [] }');
   });

@@ -232,8 +232,19 @@ require('http').createServer((q, r) => r.end(words)).listen(process.env.PORT, '1
   php: {
     isHere: () => has('php', '--version'),
     install: 'apt-get install php-cli',
-    files: { 'index.php': '<?php echo "php VERSION";' },
-    answers: { '/': 'php VERSION' },
+    files: {
+      'index.php': '<?php echo "php VERSION";',
+      'a.css': 'style',
+      '.htpasswd': 'secret',
+      'apps.toml': '',
+    },
+    answers: {
+      '/': 'php VERSION',
+      '/sitemap.xml': 'php VERSION',
+      '/a.css': 'style',
+      '/.htpasswd': '404',
+      '/%61pps.toml/x': '404',
+    },
   },
   notes: {
     isHere: () => has('python3', '--version'),

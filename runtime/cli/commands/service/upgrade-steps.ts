@@ -10,6 +10,7 @@ import type { AppSettings, MeshControl } from '../../../mesh/control/mesh-contro
 import { homePaths } from '../../../system/home.ts';
 import { hiddenFromApps } from '../../../workload/data/app-permissions.ts';
 import { earlierRelease, isBefore030 } from '../../../workload/earlier-release.fs.ts';
+import { hasRecordedKeys } from '../../../workload/hidden-keys.fs.ts';
 import { SOURCE_ADDRESSES } from '../../../workload/image/routes.ts';
 import { systemProgram } from '../../../workload/image/support.ts';
 import type { AppStatus, MeshInfo } from '../../../workload/mesh-status.ts';
@@ -165,7 +166,19 @@ function secretsLostAtLogout({ app, mesh: { pid }, manifest, instances }: Deploy
   ];
 }
 
+/** The deployed version is exempt, so the app would otherwise fail long after the upgrade. */
+async function keysOfUser({ mesh, manifest }: Deployed): Promise<string[]> {
+  if (manifest?.image || hasRecordedKeys(mesh.home)) return [];
+  const uid = statSync(`/proc/${mesh.pid}`, { throwIfNoEntry: false })?.uid ?? 0;
+  const userHome = readEnvironment(mesh.pid)?.get('HOME');
+  if (uid === 0 || userHome === undefined || (await findSandbox()).bwrap === null) return [];
+  return [
+    `The next version that you deploy cannot read ${join(userHome, '.ssh')} or the keys of custom certificates, and no new instance can read your signing key. If the app needs them, add their directory to visible_dirs in mesh.toml.`,
+  ];
+}
+
 const CHECKS = [
+  keysOfUser,
   privatePrograms,
   unexpandedValues,
   openPort,

@@ -137,7 +137,7 @@ describe('findStart', () => {
       },
     ],
     [
-      'php -S 127.0.0.1:{port} -t web -d session.save_path=',
+      'php -S 127.0.0.1:{port} -t web -d session.save_path= -d mesh.router=1',
       { Procfile: 'web: heroku-php-apache2 web/' },
     ],
     ['ruby a.rb -o 127.0.0.1 -p {port}', { 'a.rb': `require 'sinatra'` }],

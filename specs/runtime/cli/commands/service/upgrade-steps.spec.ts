@@ -44,6 +44,17 @@ async function deployed(version: string, { fields = () => ({}), env = {}, ties, 
 const running = (command, ...args) => ({ fields: () => ({ runtime: { command, args } }) });
 
 describe('upgradeSteps', () => {
+  it('names the keys that a mesh without root begins to hide', needs('bwrap'), async () => {
+    const { home, steps } = await deployed('0.4.0', {
+      ...running('true'),
+      env: { HOME: '/home/mesh' },
+      uid: process.getuid() || 65_534,
+    });
+    expect(await steps()).toEqual([expect.stringContaining('/home/mesh/.ssh')]);
+    put(home, { 'hidden-keys.json': '{}' });
+    expect(await steps()).toEqual([]);
+  });
+
   it.for(['0.2.0', '0.3.0'])(
     'reports a hidden interpreter when upgrading from %s, until visible_dirs includes it',
     needs('bwrap'),
