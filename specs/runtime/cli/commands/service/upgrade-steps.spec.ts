@@ -47,10 +47,10 @@ describe('upgradeSteps', () => {
   it('names the keys that a mesh without root begins to hide', needs('bwrap'), async () => {
     const { home, steps } = await deployed('0.4.0', {
       ...running('true'),
-      env: { HOME: '/home/mesh' },
+      env: { HOME: '/srv/mesh' },
       uid: process.getuid() || 65_534,
     });
-    expect(await steps()).toEqual([expect.stringContaining('/home/mesh/.ssh')]);
+    expect(await steps()).toEqual([expect.stringContaining('/srv/mesh/.ssh')]);
     put(home, { 'hidden-keys.json': '{}' });
     expect(await steps()).toEqual([]);
   });
