@@ -170,7 +170,6 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
     },
     exists: (path) => store.exists(toStored(path)),
 
-    erase: (path) => store.erase(toStored(path)),
     restore: (path) => store.restore(toStored(path)),
     submit: (targets, command) => store.submit(stored(targets), command),
     commands: (slots) => store.commands(slots).then(current),

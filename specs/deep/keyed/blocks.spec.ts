@@ -103,7 +103,7 @@ const CALLS = {
 
 const EXEMPT = [
   // Operators ask for these counts and searches. Metrics cache the counts.
-  'overview counts suspendedCounts callQueue total find queued deadLetters replay erase',
+  'overview counts suspendedCounts callQueue total find queued deadLetters replay',
   // It retries the suspended actors when a process joins or leaves.
   'move',
   // These read no table that grows.

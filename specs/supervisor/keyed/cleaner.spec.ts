@@ -75,13 +75,9 @@ describe('an actor that expires in a quiet tree', () => {
     expect(await itemsOf(tree, ORDER)).toEqual([]);
   });
 
-  it('cannot be read, and `delete` erases its log and event ids', async () => {
+  it('cannot be read, but keeps its log', async () => {
     await using tree = await expired();
     expect(await tree.read(ORDER)).toBeUndefined();
     expect(await tree.cluster.events(ORDER)).not.toEqual([]);
-
-    await tree.cluster.delete(ORDER);
-    expect(await tree.cluster.events(ORDER)).toEqual([]);
-    expect(await tree.sendDurably(ORDER, add(1), { id: 'one' })).toEqual({ isDuplicate: false });
   });
 });

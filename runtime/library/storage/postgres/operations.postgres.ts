@@ -9,7 +9,6 @@ import { BATCH_MAX, SLOTS, type OptionalTable } from '../../../../supervisor/key
 import { UNKNOWN_STATE } from '../../../../supervisor/durable/state-label.ts';
 import { attemptsIn } from '../keyed/attempt-rows.ts';
 import type { Connections, Query } from './connections.postgres.ts';
-import { erasureSql } from '../keyed/erasure.ts';
 import { CALL_QUEUE, UNOWNED, gaugesSql, healthSql, queuedSql } from '../keyed/monitoring.ts';
 import { HAS_LOG, hasTable } from './optional-tables.postgres.ts';
 import { firstPageSql } from '../keyed/pages.ts';
@@ -150,13 +149,6 @@ export function postgresOperations(
         (of) => `SELECT FROM @.mesh_${of} WHERE path = $1`,
       );
       return (await read(`${sql.join(' UNION ALL ')} LIMIT 1`, path)).length > 0;
-    },
-
-    async erase(path) {
-      let count = 0;
-      for (const sql of erasureSql(await has('mesh_event')))
-        count += (await writeSlowly(sql, path)).length;
-      return count > 0;
     },
 
     submit: (targets, command) =>

@@ -12,7 +12,6 @@ import { UNKNOWN_STATE } from '../../../../supervisor/durable/state-label.ts';
 import type { ListedActor } from '../../../../supervisor/index.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
 import { attemptsIn } from '../keyed/attempt-rows.ts';
-import { erasureSql } from '../keyed/erasure.ts';
 import { CALL_QUEUE, UNOWNED, gaugesSql, healthSql, queuedSql } from '../keyed/monitoring.ts';
 import { hasTable } from './optional-tables.sqlite.ts';
 import { firstPage } from '../keyed/pages.ts';
@@ -162,9 +161,6 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
           UNION ALL SELECT 1 FROM mesh_quarantine WHERE path = ?1 UNION ALL SELECT 1 FROM mesh_mail WHERE path = ?1 LIMIT 1`,
         path,
       ).length > 0,
-
-    erase: async (path) =>
-      erasureSql(hasTable(db, 'mesh_event')).flatMap((sql) => shared(sql, path)).length > 0,
 
     submit: async (targets, command) =>
       column(
