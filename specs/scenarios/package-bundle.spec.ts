@@ -66,6 +66,11 @@ describe('the bundled release', () => {
     expect(loaded).toMatchObject({ stdout: '', stderr: '' });
   });
 
+  it('leaves the code that a hint quotes unchanged', async () => {
+    const { stdout } = await run(mesh, ['explain', 'MESH_ERR_SUPERVISOR_THREAD_MODULE_FAILED', '--json']);
+    expect(stdout).toContain('new URL(path, import.meta.url)');
+  });
+
   it("tests a user's machine", async () => {
     writeFileSync(folder.file('project/door.mjs'), DOOR);
     const args = ['--home', 'home', '--json', 'machine', 'test', 'door.mjs'];
