@@ -30,6 +30,8 @@ export async function openPage(
   const browser = shared ?? (await launchBrowser());
   const context = await browser.newContext({
     viewport: { width: 1600, height: 950 },
+    // Without a GPU, animations take a quarter of the browser's CPU time. Benchmarks keep them.
+    reducedMotion: process.env['VITEST'] ? 'reduce' : 'no-preference',
     ...options,
   });
   const page = await context.newPage();
