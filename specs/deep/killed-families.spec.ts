@@ -14,7 +14,7 @@ it.each(['durable', 'keyed'])(
   async (kind) => {
     using folder = mkdtempDisposableSync(join(tmpdir(), 'mesh-families-'));
     async function run(args, linesMax = Infinity) {
-      const env = { ...process.env, MESH_HOME: folder.path, NODE_COMPILE_CACHE: folder.path };
+      const env = { ...process.env, MESH_HOME: folder.path };
       const child = spawn(
         process.execPath,
         [PROGRAM, join(folder.path, 'journal'), kind, ...args],

@@ -3,9 +3,13 @@
  * messages it found and how many of those before FROM are missing, then stores more, ten at a time,
  * and prints `stored SEQ` and `number N` for what is durable.
  */
+import { flushCompileCache } from 'node:module';
 import { openPeerStore } from '../../../runtime/gossip/store/peer-store.sqlite.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { publicMessage, samplePeer } from './envelopes.ts';
+
+// A killed program does not write its compile cache.
+flushCompileCache();
 
 const [path = '', from = '0'] = process.argv.slice(2);
 const BATCH = 10;
