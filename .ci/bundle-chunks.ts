@@ -7,12 +7,12 @@ import type { CodeSplittingGroup } from 'rolldown';
  * not listed may also load the neighbours of a module that it shares with one of them.
  */
 const FREQUENT = [
-  'runtime/cli/program.js',
-  'runtime/cli/commands/up/up.js',
-  'runtime/cli/commands/app/ps.js',
-  'runtime/cli/commands/app/status.js',
-  'runtime/cli/commands/app/logs.js',
-  'runtime/cli/commands/app/run.js',
+  'runtime/cli/program',
+  'runtime/cli/commands/up/up',
+  'runtime/cli/commands/app/ps',
+  'runtime/cli/commands/app/status',
+  'runtime/cli/commands/app/logs',
+  'runtime/cli/commands/app/run',
 ];
 
 /**
@@ -20,8 +20,13 @@ const FREQUENT = [
  * every `import()`, which gives hundreds of tiny chunks. Such chunks cannot import each other in a
  * cycle, because whatever reaches a module also reaches its imports.
  */
-export function chunkGroup(lib: string, entries: readonly string[]): CodeSplittingGroup {
-  const roots = [...FREQUENT, ...entries].map((path) => join(lib, path));
+export function chunkGroup(
+  lib: string,
+  entries: readonly string[],
+  extension = '.js',
+): CodeSplittingGroup {
+  const frequent = FREQUENT.map((path) => path + extension);
+  const roots = [...frequent, ...entries].map((path) => join(lib, path));
   let closures: readonly Set<string>[] | undefined;
   const names = new Map<string, string>();
   return {

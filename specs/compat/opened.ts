@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { expect } from 'vitest';
-import { MESH_MAIN } from '../support/mesh/command.ts';
+import { meshArgs } from '../support/bundled.ts';
 import { scratch } from '../support/scratch.ts';
 import { shiftedClock } from '../support/shifted-clock.ts';
 import { until } from '../support/until.ts';
@@ -78,7 +78,7 @@ export async function opened(archive, { stamp = 'work/ps.json', afterMs = 60_000
     background,
     kept: (name) => JSON.parse(fs.readFileSync(join(place('work'), name), 'utf8')),
     ask,
-    run: (...args) => execa(process.execPath, [MESH_MAIN, ...args], options),
+    run: (...args) => execa(process.execPath, meshArgs(args), options),
     /** Runs a stored program with today's library, and returns its output. */
     async program(name, ...args) {
       const cwd = dirname(place(name));
@@ -91,7 +91,7 @@ export async function opened(archive, { stamp = 'work/ps.json', afterMs = 60_000
       return (await execa(process.execPath, all, { env, cwd })).stdout;
     },
     /** Starts a command that keeps running, and returns the first group of `says`. */
-    start: async (says, ...args) => says.exec((await background(says, MESH_MAIN, ...args))())?.[1],
+    start: async (says, ...args) => says.exec((await background(says, ...meshArgs(args)))())?.[1],
     async [Symbol.asyncDispose]() {
       for (const loop of loops.values()) await loop[Symbol.asyncDispose]();
       for (const { child, ended } of started.toReversed()) {

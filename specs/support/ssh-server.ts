@@ -8,7 +8,8 @@ import { chmodSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
-import { mesh, MESH_MAIN, startMeshCommand } from './mesh/command.ts';
+import { meshArgs } from './bundled.ts';
+import { mesh, startMeshCommand } from './mesh/command.ts';
 import { freePort } from './mesh/free-port.ts';
 import { minimalEnv } from './run-folder.ts';
 import { scratch } from './scratch.ts';
@@ -42,7 +43,7 @@ export async function startSshServer(settings = '') {
     writeFileSync(join(bin, name), `#!/bin/sh\n${script}\n`);
     chmodSync(join(bin, name), 0o755);
   };
-  put('mesh', `exec "${process.execPath}" "${MESH_MAIN}" "$@"`);
+  put('mesh', `exec "${process.execPath}" "${meshArgs([]).join('" "')}" "$@"`);
   const path = `${bin}:${dirname(process.execPath)}:/usr/bin:/bin`;
   writeFileSync(
     join(server, 'sshd_config'),

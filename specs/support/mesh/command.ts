@@ -2,7 +2,7 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
-import { MESH_MAIN } from '../bundled.ts';
+import { MESH_MAIN, meshArgs } from '../bundled.ts';
 import { minimalEnv } from '../run-folder.ts';
 import { nextOutput, untilPrinted } from '../until.ts';
 
@@ -23,10 +23,14 @@ export interface MeshRunOptions {
 
 /** Starts it with both streams as pipes. */
 export function startMeshCommand(args: readonly string[], options: MeshRunOptions): ChildProcess {
-  return spawn(process.execPath, [MESH_MAIN, ...args], {
+  const env = minimalEnv();
+  // A relay changes a V8 flag, so it and the other commands would keep replacing each other's compiled code.
+  if (args.includes('relay')) env['NODE_COMPILE_CACHE'] += '-relay';
+
+  return spawn(process.execPath, meshArgs(args), {
     cwd: options.cwd,
     stdio: [options.stdin ?? 'ignore', 'pipe', 'pipe'],
-    env: { ...minimalEnv(), ...options.env },
+    env: { ...env, ...options.env },
   });
 }
 

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
-import { MESH_MAIN } from '../bundled.ts';
+import { MESH_MAIN, meshArgs } from '../bundled.ts';
 import type { MachineView } from '../../../runtime/mesh/servers/servers.ts';
 import { orNull } from '../../../runtime/workload/process/proc.ts';
 import { namespacePrefix } from '../run-folder.ts';
@@ -62,12 +62,12 @@ function serverOf(prefix: string, index: number, folder: string, diskMb?: number
   let clock: readonly string[] = [];
   let program = MESH_MAIN;
   let log = '';
-  const node = (...args: string[]): string[] => {
-    const [program = '', ...all] = [...clock, process.execPath, ...args];
-    return inside(program, ...all);
+  const mesh = (args: string[]): string[] => {
+    const [first = '', ...all] = [...clock, process.execPath, ...meshArgs(args, program)];
+    return inside(first, ...all);
   };
-  const start = (...args: string[]): ChildProcess =>
-    spawn('ip', node(...args), { env, stdio: ['ignore', 'pipe', 'pipe'] });
+  const start = (args: string[]): ChildProcess =>
+    spawn('ip', mesh(args), { env, stdio: ['ignore', 'pipe', 'pipe'] });
   return {
     address,
     /** Its state folder. */
@@ -77,27 +77,26 @@ function serverOf(prefix: string, index: number, folder: string, diskMb?: number
     /** What to put before a command so that it runs there. */
     inside: ['ip', 'netns', 'exec', name],
     /** A command of `mesh` there; what it prints. Throws with its stderr. */
-    mesh: (...args) =>
-      execFileSync('ip', node(program, ...args), { env, encoding: 'utf8', stdio: 'pipe' }),
+    mesh: (...args) => execFileSync('ip', mesh(args), { env, encoding: 'utf8', stdio: 'pipe' }),
     /** The same, while others do something. */
-    start: (...args) => outputOf(start(program, ...args)),
+    start: (...args) => outputOf(start(args)),
     /** Resolves to what a command prints on both streams, even if it fails. */
     async said(...args) {
-      const { all } = await execa('ip', node(program, ...args), { env, all: true, reject: false });
+      const { all } = await execa('ip', mesh(args), { env, all: true, reject: false });
       return all;
     },
     /** Like `start`, with `input` on its stdin. */
     feed(input, ...args) {
-      const child = spawn('ip', node(program, ...args), { env });
+      const child = spawn('ip', mesh(args), { env });
       // One that fails before it reads says why.
       child.stdin.on('error', () => undefined).end(input);
       return outputOf(child);
     },
     /** The same, while somebody reads what it prints, on either stream. */
-    follow: (...args) => followed(start(program, ...args)),
+    follow: (...args) => followed(start(args)),
     /** Starts `mesh` with these arguments, and resolves when it serves. */
     async up(...args) {
-      const child = start(program, ...args);
+      const child = start(args);
       let output = '';
       child.stderr?.setEncoding('utf8').on('data', (text: string) => {
         output += text;

@@ -1,4 +1,4 @@
-/** A mesh in a process of its own, so that a spec can kill it. Also the program of that process. */
+/** A mesh in a process of its own, so that a spec can kill it. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -6,11 +6,9 @@ import { fileURLToPath } from 'node:url';
 import type { CoordinatorLink } from '../../../runtime/coordinator/client/coordinator-link.ts';
 import { connectControl } from '../../../runtime/mesh/control/client.ts';
 import type { MeshControl } from '../../../runtime/mesh/control/mesh-control.ts';
-import { serveControl } from '../../../runtime/mesh/control/server.ts';
-import { startMesh } from '../../../runtime/mesh/mesh.ts';
-import { MESH_MAIN, RELEASE } from '../bundled.ts';
+import { MESH_MAIN, RELEASE, nodeArgs } from '../bundled.ts';
 
-const PROGRAM = fileURLToPath(import.meta.url);
+const PROGRAM = fileURLToPath(new URL('mesh-program.ts', import.meta.url));
 const FAST_IMPORTS = new URL('../fast-imports.ts', import.meta.url).href;
 
 /** Resolves when the mesh of `home` runs and answers. */
@@ -18,9 +16,11 @@ export async function startMeshProcess(home: string, nodes = 3, coordinator?: Co
   const link = coordinator === undefined ? [] : [JSON.stringify(coordinator)];
   // A release does not export the control server, so its own command runs the mesh.
   const isRelease = RELEASE !== undefined && coordinator === undefined;
+  // `main-thread-guard.ts` looks for the names of source files in stack traces.
+  const program = process.env['MESH_SPEC_GUARD'] ? [PROGRAM] : nodeArgs(PROGRAM, []);
   const args = isRelease
     ? [MESH_MAIN, 'up', '--json', '--home', home, '--port', '0', '--nodes', String(nodes)]
-    : ['--import', FAST_IMPORTS, PROGRAM, home, String(nodes), ...link];
+    : ['--import', FAST_IMPORTS, ...program, home, String(nodes), ...link];
   const child = spawn(process.execPath, args, {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
@@ -67,24 +67,3 @@ export const isSettled = async (control: MeshControl, digest: string): Promise<b
     instances.every((row) => row.role === 'active' && row.digest === digest)
   );
 };
-
-async function main(home: string, nodes: number, link: string | undefined): Promise<void> {
-  const coordinator =
-    link === undefined ? {} : { coordinator: JSON.parse(link) as CoordinatorLink };
-  const mesh = await startMesh({ home, port: 0, nodes, ...coordinator });
-  const server = await serveControl(mesh, { home });
-  process.once('SIGTERM', () => {
-    server
-      .close()
-      .then(() => mesh.stop())
-      .then(() => process.exit(0))
-      .catch((error: unknown) => {
-        console.error(error);
-        process.exit(1);
-      });
-  });
-  console.log(mesh.edgeUrl);
-}
-
-if (process.argv[1] === PROGRAM)
-  await main(process.argv[2] ?? '', Number(process.argv[3]), process.argv[4]);
