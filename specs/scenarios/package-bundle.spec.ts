@@ -67,7 +67,11 @@ describe('the bundled release', () => {
   });
 
   it('leaves the code that a hint quotes unchanged', async () => {
-    const { stdout } = await run(mesh, ['explain', 'MESH_ERR_SUPERVISOR_THREAD_MODULE_FAILED', '--json']);
+    const { stdout } = await run(mesh, [
+      'explain',
+      'MESH_ERR_SUPERVISOR_THREAD_MODULE_FAILED',
+      '--json',
+    ]);
     expect(stdout).toContain('new URL(path, import.meta.url)');
   });
 
