@@ -19,7 +19,8 @@ import {
 
 /** A child machine keeps its first ID in the paths that it gives out, even if a release changes it. */
 export const pathIdOf = ({ pathId, options, id }: ActorInternals): string =>
-  pathId ?? (options.snapshot as { pathId?: string } | undefined)?.pathId ?? id;
+  // XState also accepts a number as an ID.
+  String(pathId ?? (options.snapshot as { pathId?: string | number } | undefined)?.pathId ?? id);
 
 /** Returns undefined unless the cell is a machine below a supervised actor. */
 export function childPathOf(cell: Cell): string | undefined {

@@ -1,0 +1,36 @@
+import { expect, it } from 'vitest';
+import { assign, spawnChild } from 'xstate';
+import { ACTOR, GATE, askGate, log, machineOf, releases } from '../../support/durable/family.ts';
+
+it('gives a keyed actor the same ref for a sender in each message, also after a restart', async () => {
+  const logic = machineOf({ on: { go: { actions: askGate } } });
+  await using app = releases('keyed');
+  await app.start(logic);
+  await app.send(ACTOR, 'go');
+  await app.start(logic);
+  await app.send(ACTOR, 'go');
+  await app.send('app/a/2', 'go');
+
+  const { waiting } = (await app.tree.read(GATE)).context;
+  expect(waiting.map((ref) => waiting.indexOf(ref))).toEqual([0, 0, 2]);
+});
+
+it('returns one ref for each of thousands of paths', async () => {
+  const collect = assign(({ system }) => {
+    const refs = Array.from({ length: 10_000 }, (_, at) => system.get(`app/a/${at % 5_000}`));
+    return { log: [new Set(refs).size] };
+  });
+  await using app = releases('durable');
+  await app.start(machineOf({ on: { go: { actions: collect } } }));
+  await app.send(ACTOR, 'go');
+  expect(await app.logAt(ACTOR)).toEqual([5_000]);
+});
+
+it('answers a child machine whose id is a number', async () => {
+  const kid = machineOf({ entry: askGate, on: { reply: { actions: log() } } });
+  await using app = releases('keyed');
+  await app.start(machineOf({ on: { go: { actions: spawnChild('kid', { id: 7 }) } } }, { kid }));
+  await app.send(ACTOR, 'go');
+  await app.send(GATE, 'open');
+  expect(await app.logAt(`${ACTOR}//7`)).toEqual(['reply']);
+});
