@@ -128,6 +128,8 @@ const CHILD_EVENT = /^(xstate\.(?:done\.actor|error\.actor|snapshot)\.)(.*)/s;
  * A placeholder for `self` and for children when an input or delay is computed without an actor.
  */
 const NO_ACTOR = { id: '', getSnapshot: () => ({ context: {} }), system: { get: () => undefined } };
+/** What `spawn` returns when an initial context is computed without an actor. */
+const UNSPAWNED = { xstate$$type: 1 };
 
 /**
  * `migrated` is the result of `resume.migrate`, or the record's own snapshot. If the record is
@@ -547,9 +549,30 @@ class MachineFit {
     const initial = to.length === 0 ? this.#initialContext(input) : this.#newFieldsOfChild();
     return Object.fromEntries(
       Object.entries(initial ?? {}).filter(
-        ([, value]) => value !== undefined && value !== this.#self && !Number.isNaN(value),
+        ([name, value]) =>
+          value !== undefined &&
+          value !== this.#self &&
+          !Number.isNaN(value) &&
+          !this.#needsSpawn(name, value),
       ),
     );
+  }
+
+  /** Refuses a new field that holds a child, because resuming spawns nothing. */
+  #needsSpawn(name: string, value: unknown): boolean {
+    const { context = {}, status } = this.#target.saved;
+    if (name in context) return false;
+
+    const refs: object[] = [];
+    withRefs(value, (ref) => (refs.push(ref), ref));
+    if (!refs.includes(UNSPAWNED)) return false;
+
+    const { isUpgrade, stored } = this.#result;
+    if (status === 'active' && !isUpgrade && stored.release !== undefined)
+      this.#ambiguous(
+        `the new context field ${name} spawns an actor, so use \`invoke\`, or set the field in \`migrate\``,
+      );
+    return true;
   }
 
   #newFieldsOfChild(): Fields | undefined {
@@ -572,7 +595,7 @@ class MachineFit {
 
     try {
       // Do not spawn actors just to read the defaults.
-      return context({ input: input(), self: this.#self, spawn: () => {} }) as Fields;
+      return context({ input: input(), self: this.#self, spawn: () => UNSPAWNED }) as Fields;
     } catch {
       // The context needs more than this input.
       return undefined;

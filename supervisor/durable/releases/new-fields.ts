@@ -36,10 +36,42 @@ export function newFields(initialize: Initialize, stored: object): NewFields | u
     if (name in stored || value === undefined) continue;
     const lowText = textOf(low?.[name]);
     const isComputed = lowText !== textOf(high?.[name]) && lowText === textOf(lowAgain?.[name]);
-    if (isComputed || textOf(value).includes(NOT_DATA)) unknown.push(name);
+    const needsInput = isComputed && !hasFallback(initialize, name);
+    if (needsInput || textOf(value).includes(NOT_DATA)) unknown.push(name);
     else values[name] = value;
   }
   return { values, unknown };
+}
+
+/** Whether a field replaces a missing input, as `(input.seconds ?? 30) * 1000` does. */
+function hasFallback(initialize: Initialize, name: string): boolean {
+  const text = textOf(initialize({})?.[name]);
+  // This stand-in computes like `undefined`, but does not trigger a fallback.
+  const withoutFallback = textOf(initialize(standIn(undefined))?.[name]);
+  return text !== withoutFallback && !/undefined|null|NaN/.test(text);
+}
+
+const RETURNS_LITERAL = /=>\s*\(\s*\{|\breturn\s*\{/;
+const SPREADS_DEFAULTS = /\.\.\.(?!input\b)/;
+
+/**
+ * Lists the fields that a context function gets from elsewhere, such as a helper or an object of
+ * defaults. The function is not called if its source shows all fields.
+ */
+export function indirectFields(context: unknown): string[] {
+  if (typeof context !== 'function') return [];
+  const source = String(context);
+  if (RETURNS_LITERAL.test(source) && !SPREADS_DEFAULTS.test(source)) return [];
+
+  const words = new Set(source.split(/[^\w$]+/));
+  for (const input of [{}, standIn(LOW)])
+    try {
+      const fields = context({ input, self: standIn(LOW), spawn: standIn(LOW) }) as Fields;
+      return Object.keys(fields).filter((name) => !words.has(name));
+    } catch {
+      // The function needs more than this input.
+    }
+  return [];
 }
 
 /** Leaves out each part of the input that the function can do without. */
@@ -58,7 +90,7 @@ function withLeastInput(initialize: Initialize, keys: Iterable<PropertyKey>): Fi
 const READS_MAX = 10_000;
 
 /** Returns a value that allows any use. */
-function standIn(number: number, isAbsent?: (key: PropertyKey) => boolean): unknown {
+function standIn(number: number | undefined, isAbsent?: (key: PropertyKey) => boolean): unknown {
   let reads = 0;
   const read = (key: PropertyKey): unknown => {
     if (++reads > READS_MAX) throw new RangeError('A loop over a stand-in does not end.');

@@ -8,6 +8,7 @@ import type { DurableRecord } from '../record.ts';
 import type { BuiltinAction, MachineSnapshot, Scope } from '../../plans/machine-shape.ts';
 import { actorNamesOf, familyOf, logicOf, nodesOf, waitsIn } from './chart.ts';
 import { spawnChild } from '../../xstate/five.ts';
+import { indirectFields } from './new-fields.ts';
 import { renamedOf } from './renamed.ts';
 import { beforeCrash, internals, isMachine, type ActorInternals } from '../../xstate/shape.ts';
 
@@ -87,25 +88,32 @@ const releases = new WeakMap<object, string>();
  */
 export function releaseOf(logic: AnyActorLogic): string | undefined {
   let release = releases.get(logic);
-  if (release === undefined && isMachine(logic))
-    releases.set(logic, (release = checksum(JSON.stringify(familyOf(logic).map(outlineOf)))));
+  if (release === undefined && isMachine(logic)) {
+    const family = familyOf(logic);
+    const indirect = family.flatMap(({ config }) => indirectFields(config.context));
+    release = checksum(JSON.stringify([...family.map(outlineOf), ...indirect]));
+    releases.set(logic, release);
+  }
   return release;
 }
 
-const earlierReleases = new WeakMap<object, string>();
+const earlierReleases = new WeakMap<object, readonly string[]>();
 
 /**
  * Whether an earlier version of this library gave the machine this fingerprint. The first versions
  * stored none. Until 0.2.0, it covered only the context fields, states and waits of the machine
- * itself, so a match says nothing about its child machines or the names of its actors.
+ * itself, so a match says nothing about its child machines or the names of its actors. Until 0.4.0,
+ * it lacked the `indirectFields`.
  */
 export function matchesEarlierFormat(machine: AnyStateMachine, stored?: string): boolean {
-  let release = earlierReleases.get(machine);
-  if (release === undefined) {
+  let earlier = earlierReleases.get(machine);
+  if (earlier === undefined) {
     const waits = (nodesOf(machine) as unknown as Node[]).map((one) => [one.id, ...namesOf(one)]);
-    earlierReleases.set(machine, (release = checksum(JSON.stringify([fieldsOf(machine), waits]))));
+    const outlines = [[fieldsOf(machine), waits], familyOf(machine).map(outlineOf)];
+    earlier = outlines.map((outline) => checksum(JSON.stringify(outline)));
+    earlierReleases.set(machine, earlier);
   }
-  return stored === undefined || stored === release;
+  return stored === undefined || earlier.includes(stored);
 }
 
 function fieldsOf(machine: AnyStateMachine): unknown {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { spawnChild } from 'xstate';
-import { ACTOR, machineOf, releases } from '../../../support/durable/family.ts';
+import { startTestTree } from '../../../../runtime/library/testing/index.ts';
+import { ACTOR, machineOf, releases, wrapped } from '../../../support/durable/family.ts';
 
 const given = { job: 'cat', size: 1080, profile: { codec: 'av1' }, parts: [1, 2] };
 const options = {
@@ -51,6 +52,7 @@ describe.each([
   it.each([
     ({ input }) => ({ added: `${input.job}.mp4` }),
     ({ input }) => ({ added: input.size > 720 }),
+    ({ input }) => ({ added: `${input.job}.${input.format ?? 'mp4'}` }),
     ({ input }) => ({ added: input.profile.codec }),
     ({ input }) => ({ added: new Set(input.parts.map(String)) }),
   ])('is not made up from a missing input: %#', async (context) => {
@@ -59,4 +61,53 @@ describe.each([
       message: expect.stringContaining('added'),
     });
   });
+});
+
+describe.each([0, 1])('a machine with %i parents', (depth) => {
+  async function contextAfter(old, current) {
+    const logicOf = (context) =>
+      wrapped(machineOf({ context }, { meter: machineOf({}) }), Array(depth).fill('spawn'));
+    await using app = releases('keyed');
+    await app.start(logicOf(old));
+    await app.send(ACTOR, 'create');
+
+    await app.start(logicOf(current));
+    return (await app.tree.read(ACTOR + '//kid'.repeat(depth))).context;
+  }
+
+  it.each([
+    [
+      'spreads',
+      (defaults) =>
+        ({ input }) => ({ ...defaults, ...input }),
+    ],
+    ['gets from a helper', (defaults) => () => structuredClone(defaults)],
+  ])('gets a new field that its context function %s', async (_, contextOf) => {
+    const context = await contextAfter(contextOf({ amps: 16 }), contextOf({ amps: 32, faults: 0 }));
+    expect(context).toEqual({ amps: 16, faults: 0 });
+  });
+
+  it('gets a new field that is computed from the default of an optional input', async () => {
+    const context = await contextAfter({}, ({ input }) => ({ ms: (input?.seconds ?? 3) * 1_000 }));
+    expect(context).toEqual({ ms: 3_000 });
+  });
+
+  it('does not resume without the child that a new field would spawn', async () => {
+    const resumed = contextAfter({}, ({ spawn }) => ({ added: [spawn('meter')] }));
+    await expect(resumed).rejects.toMatchObject({
+      code: 'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED',
+      message: expect.stringContaining('added'),
+    });
+  });
+});
+
+it("warns that a child machine's version does not run `migrate`", async () => {
+  const messages = [];
+  const logic = wrapped(machineOf({ id: 'meter', version: '2' }), ['invoke']);
+  const resume = { from: 'snapshot', version: '1', migrate: (snapshot) => snapshot };
+  await using _ = await startTestTree(
+    { id: 'app', children: [{ id: 'a', logic, resume }] },
+    { logger: ({ level, message }) => level === 'warn' && messages.push(message) },
+  );
+  expect(messages).toEqual([expect.stringContaining('meter')]);
 });
