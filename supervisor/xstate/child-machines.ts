@@ -1,7 +1,7 @@
 /** Finds the machines below a supervised actor by their paths, and tells the restored ones to resume. */
 import type { AnyMachineSnapshot, EventObject, Snapshot } from 'xstate';
 import { CHILD, childIdsIn, childPartOf, childPath, type Addressed } from '../child-path.ts';
-import type { Cell, Deliver } from '../delivery/cell.ts';
+import type { Cell, CellDurability, Deliver } from '../delivery/cell.ts';
 import { RESUME_COMMAND } from '../delivery/commands.ts';
 import { SLICE_EVENTS_MAX } from '../delivery/run-queue.ts';
 import type { Renamed } from '../durable/releases/renamed.ts';
@@ -124,6 +124,45 @@ export function isResumedTwice(cell: Cell): boolean {
 export function settle(top: Cell, deliver: Deliver): void {
   let left = SLICE_EVENTS_MAX;
   while (left > 0 && deliverOne(top, deliver)) left--;
+}
+
+/** Called when a cell gets an event from another machine of its durable actor. */
+export function markUnsettled(cell: Cell, durability: CellDurability): void {
+  const cells = (durability.unsettled ??= new Set());
+  // An actor that gets no outside events must not collect its finished children.
+  for (const oldest of cells) {
+    if (oldest.size > 0 && isRunning(oldest)) break;
+    cells.delete(oldest);
+  }
+  cells.add(cell);
+}
+
+/**
+ * Lets an actor's machines finish their exchange, as in XState. Otherwise a backlog would have
+ * another result than the same events one by one. Timers keep their place, and an endless exchange
+ * is left queued. Returns the number of events.
+ */
+export function settleBeforeOutsideEvent(
+  top: Cell,
+  durability: CellDurability,
+  deliver: Deliver,
+): number {
+  const cells = durability.unsettled ?? new Set();
+  let count = 0;
+  for (const cell of cells) {
+    cells.delete(cell);
+    while (count < SLICE_EVENTS_MAX && isRunning(cell)) {
+      const entry = cell.remove(
+        ({ source, timer }) =>
+          source !== undefined && timer === undefined && isOwn(source, top.actor),
+      );
+      if (!entry) break;
+      count++;
+      deliver(cell, entry);
+    }
+  }
+  durability.unsettled = undefined;
+  return count;
 }
 
 function deliverOne(cell: Cell, deliver: Deliver): boolean {

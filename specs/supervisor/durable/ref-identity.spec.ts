@@ -1,18 +1,20 @@
 import { expect, it } from 'vitest';
-import { assign, spawnChild } from 'xstate';
+import { assign, sendTo, spawnChild } from 'xstate';
 import { ACTOR, GATE, askGate, log, machineOf, releases } from '../../support/durable/family.ts';
 
 it('gives a keyed actor the same ref for a sender in each message, also after a restart', async () => {
-  const logic = machineOf({ on: { go: { actions: askGate } } });
+  const join = sendTo(
+    ({ system }) => system.get(ACTOR),
+    ({ self }) => ({ type: 'join', from: self }),
+  );
+  const add = assign(({ context, event }) => ({ log: [...new Set([...context.log, event.from])] }));
+  const logic = machineOf({ on: { go: { actions: join }, join: { actions: add } } });
   await using app = releases('keyed');
-  await app.start(logic);
-  await app.send(ACTOR, 'go');
-  await app.start(logic);
-  await app.send(ACTOR, 'go');
-  await app.send('app/a/2', 'go');
-
-  const { waiting } = (await app.tree.read(GATE)).context;
-  expect(waiting.map((ref) => waiting.indexOf(ref))).toEqual([0, 0, 2]);
+  for (const key of [2, 2, 3]) {
+    await app.start(logic);
+    await app.send(`app/a/${key}`, 'go', 'go');
+  }
+  expect(await app.logAt(ACTOR)).toMatchObject([{ id: 'app/a/2' }, { id: 'app/a/3' }]);
 });
 
 it('returns one ref for each of thousands of paths', async () => {

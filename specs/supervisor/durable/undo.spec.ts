@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { forwardTo, fromCallback, fromPromise, sendParent } from 'xstate';
+import { forwardTo, fromCallback, fromPromise, sendParent, sendTo } from 'xstate';
 import { ACTOR, bug, log, machineOf, releases, wrapped } from '../../support/durable/family.ts';
 
 const kid = machineOf({
@@ -7,12 +7,12 @@ const kid = machineOf({
   on: {
     't.bad': { actions: bug },
     't.good': { actions: log() },
-    't.quit': { actions: sendParent({ type: 'leave' }) },
   },
 });
 const parent = machineOf(
   {
     initial: 'busy',
+    on: { quit: { actions: sendTo(({ self }) => self, { type: 'leave' }) } },
     states: {
       busy: {
         invoke: { id: 'kid', src: 'kid', onError: { actions: log('caught') } },
@@ -74,10 +74,10 @@ describe.each(['durable', 'keyed'])('a failed turn of a %s actor', (kind) => {
     expect(await app.logAt(`${ACTOR}//sibling`)).toEqual(['due']);
   });
 
-  it("is not stored if the child's earlier event leaves the state with the handler", async () => {
+  it("is not stored if the actor's own earlier event leaves the state with the handler", async () => {
     await using app = releases(kind);
     await app.start(parent);
-    await app.send(ACTOR, 't.quit', 't.bad', 'next');
+    await app.send(ACTOR, 'quit', 't.bad', 'next');
     expect(await app.logAt(ACTOR)).toEqual(['leave', 'next']);
   });
 
