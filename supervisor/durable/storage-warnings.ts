@@ -2,6 +2,8 @@
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { LimitedWarnings } from '../delivery/warnings.ts';
 import type { Logger } from '../ports.ts';
+import { isMachine } from '../xstate/shape.ts';
+import { familyOf } from './releases/chart.ts';
 import { LOST_CLASS, type LossPolicy } from './stored-errors.ts';
 
 /** The maximum number of subjects that a tree warns about, once each. */
@@ -13,6 +15,7 @@ export class StorageWarnings {
   readonly #logger: Logger | undefined;
   readonly #reusedIds: LimitedWarnings;
   readonly #subjects = new Set<string>();
+  readonly #checkedMachines = new WeakSet<object>();
 
   constructor(logger: Logger | undefined, clock: Clock) {
     this.#logger = logger;
@@ -44,6 +47,19 @@ export class StorageWarnings {
   /** The policy for the messages that the actor at `path` sends. */
   messagePolicyFor(path: string): LossPolicy {
     return { ...this.policyFor(path), ignoresClasses: true };
+  }
+
+  /** A record has one version, so a migration that waits for a child's version never runs. */
+  childVersions(logic: unknown): void {
+    if (!isMachine(logic) || this.#checkedMachines.has(logic)) return;
+    this.#checkedMachines.add(logic);
+
+    for (const { id, version } of familyOf(logic).slice(1))
+      if (version !== undefined)
+        this.once(
+          `version ${id}`,
+          `The \`version\` of the child machine ${id} is ignored. To run \`migrate\`, raise the version of ${logic.id}.`,
+        );
   }
 
   reusedId(path: string, id: string, type: string): void {

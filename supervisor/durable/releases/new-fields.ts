@@ -55,7 +55,7 @@ const RETURNS_LITERAL = /=>\s*\(\s*\{|\breturn\s*\{/;
 const SPREADS_DEFAULTS = /\.\.\.(?!input\b)/;
 
 /**
- * Lists the fields that a context function gets from elsewhere, such as a helper or an object of
+ * Lists the fields of a context function that gets some from elsewhere, such as a helper or
  * defaults. The function is not called if its source shows all fields.
  */
 export function indirectFields(context: unknown): string[] {
@@ -63,11 +63,10 @@ export function indirectFields(context: unknown): string[] {
   const source = String(context);
   if (RETURNS_LITERAL.test(source) && !SPREADS_DEFAULTS.test(source)) return [];
 
-  const words = new Set(source.split(/[^\w$]+/));
   for (const input of [{}, standIn(LOW)])
     try {
       const fields = context({ input, self: standIn(LOW), spawn: standIn(LOW) }) as Fields;
-      return Object.keys(fields).filter((name) => !words.has(name));
+      return Object.keys(fields);
     } catch {
       // The function needs more than this input.
     }
