@@ -38,6 +38,7 @@ export async function testOne(invocation: Invocation, name: string) {
     ? invocation.catalog?.builtInModels(name)
     : modelOf(modelName));
 
+  using _console = limitConsole(invocation);
   const guessing = [models ?? {}].flat().map((model) => ({ ...model, guess: true }));
   const behaviourFile = text(invocation.options['snapshot']);
   const searches = new Map<AnyModel, Findings>();
@@ -77,6 +78,21 @@ export async function testOne(invocation: Invocation, name: string) {
       ...(snapshot && { snapshot }),
     },
   };
+}
+
+/** Guards and `assign` run thousands of times, so their logging would bury the result. */
+const CONSOLE_CALLS_MAX = 20;
+
+function limitConsole({ out }: Invocation): Disposable {
+  const target = globalThis.console;
+  const original = { ...target };
+  let calls = 0;
+  for (const level of ['debug', 'log', 'info', 'warn', 'error'] as const)
+    target[level] = (...values: unknown[]) => {
+      if (calls < CONSOLE_CALLS_MAX) original[level](...values);
+      if (calls++ === CONSOLE_CALLS_MAX) out.note('Further console output is not shown.');
+    };
+  return { [Symbol.dispose]: () => void Object.assign(target, original) };
 }
 
 /** A model that is shared with `modelTests` may have `snapshot.omit`. */
