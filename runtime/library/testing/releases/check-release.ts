@@ -19,6 +19,7 @@ import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import type { PostgresJournal } from '../../storage/postgres/postgres-journal.ts';
 import type { Chart, ChartState } from '../../charts/chart.ts';
 import { canFinish, stateIn } from './finishing.ts';
+import { assertStorable } from './storable.ts';
 
 type OldState = Pick<ChartState, 'id' | 'key' | 'type' | 'initial'> & {
   readonly states: readonly OldState[];
@@ -217,6 +218,8 @@ export class Check {
         return [];
       }
 
+      if (fitted.record !== record) assertStorable(machine, fitted.record.snapshot as SavedMachine);
+
       const changes = fitted.changes.filter(
         (change): change is Problem & typeof change => change.type !== 'evaluates',
       );
@@ -243,8 +246,8 @@ export class Check {
     input: () => unknown,
   ): void {
     const initial = initialContext(machine, input);
-    for (const field of Object.keys(saved.context ?? {})) {
-      if (!initial || Object.hasOwn(initial, field)) continue;
+    for (const [field, value] of Object.entries(saved.context ?? {})) {
+      if (!initial || value === undefined || Object.hasOwn(initial, field)) continue;
       const what = `machine ${machine.id}: the stored context field ${field} is not in its initial context`;
       const { stored = 0, sample = path } = this.#warnings.get(what) ?? {};
       if (stored > 0 || this.#warnings.size < FINDINGS_MAX)
