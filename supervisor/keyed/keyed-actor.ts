@@ -5,6 +5,7 @@
 import { Actor, type EventObject, type Observer, type Snapshot, type Subscription } from 'xstate';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { assertEvent } from '../delivery/mailbox.ts';
+import type { Forward } from '../durable/stored-refs.ts';
 import type { TreeScope } from '../supervisor.ts';
 import { PathRef } from '../xstate/shape.ts';
 import { damageOf } from './damage.ts';
@@ -22,6 +23,7 @@ type Next = (snapshot: Snapshot<unknown>) => void;
 
 export class Snapshots {
   readonly #scope: ClusterScope;
+  readonly #forward: Forward;
   readonly #loop: Loop;
   /** Observers by path, each with the last `rev` that it was notified of. */
   readonly #observers = new Map<string, Map<Observer<Snapshot<unknown>>, number>>();
@@ -33,8 +35,12 @@ export class Snapshots {
   #reading: { paths: Set<string>; rows: Promise<Map<string, ActorRow>> } | undefined;
   #isStopped = false;
 
-  constructor(scope: ClusterScope) {
+  constructor(scope: ClusterScope, { host }: TreeScope) {
     this.#scope = scope;
+    this.#forward = (path, event) => {
+      assertEvent(path, event);
+      host.sendToPath(host.formerPaths.toCurrent(path), event);
+    };
     this.#loop = new Loop(scope, 'subscription', () => this.#poll());
   }
 
@@ -64,6 +70,10 @@ export class Snapshots {
   last(path: string): Snapshot<unknown> | undefined {
     const row = this.#rowOf(path);
     return row && this.#restore(row);
+  }
+
+  initial(kind: Kind, path: string): Snapshot<unknown> {
+    return snapshotFrom(kind, path, undefined, undefined, this.#forward);
   }
 
   /** Reads made in the same turn of the event loop are batched into one query. */
@@ -180,7 +190,8 @@ export class Snapshots {
   #restore(row: ActorRow): Snapshot<unknown> {
     if (row.isIntact === false) throw damageOf(this.#kindOf(row), row) as CodedError;
     const snapshot =
-      this.#restored.get(row) ?? snapshotFrom(this.#kindOf(row), row.path, row.record, row.split);
+      this.#restored.get(row) ??
+      snapshotFrom(this.#kindOf(row), row.path, row.record, row.split, this.#forward);
     this.#restored.set(row, snapshot);
     this.#revs.set(snapshot, row.rev);
     return snapshot;
@@ -228,7 +239,8 @@ export class KeyedActor extends PathRef {
    * `context` are always available.
    */
   getSnapshot(): Snapshot<unknown> {
-    this.#last = this.#snapshots.last(this.id) ?? this.#last ?? snapshotFrom(this.#kind, this.id);
+    this.#last =
+      this.#snapshots.last(this.id) ?? this.#last ?? this.#snapshots.initial(this.#kind, this.id);
     return this.#last;
   }
 
