@@ -15,7 +15,7 @@ import type { GroupView } from '../message-view.ts';
 import { metaCodec } from '../meta-codec.ts';
 import { currentIds, findAuthor } from './find.ts';
 import {
-  excludedBy,
+  excludedFrom,
   excluding,
   groupsIn,
   invitationIn,
@@ -25,6 +25,7 @@ import {
   nameOf,
   othersOf,
   readGroup,
+  reminderText,
   removeGroup,
   updated,
   writeGroup,
@@ -33,8 +34,10 @@ import {
 import type { GroupRequest, PeerApi } from './peer-control.ts';
 import { namesIn, rowsOf, decodeText, type RowParts } from './rows.ts';
 
-/** A member is asked for a group's key, and is answered, at most once in this time. */
+/** A member is asked for a group's key at most once in this time. */
 const ASK_EVERY_MS = 24 * 60 * 60_000;
+/** A member who writes with a former key is corrected at most once in this time. */
+const CORRECT_EVERY_MS = 60 * 60_000;
 /** Messages read per batch. */
 const BATCH_MAX = 1_000;
 
@@ -59,10 +62,23 @@ export async function sendToAll(
 const sharingText = ({ name, keys, members }: Group): string =>
   invitationText({ name, key: Buffer.from(keys[0] ?? []).toString('hex'), members: [...members] });
 
+const leavingText = (name: string): string => invitationText({ name, key: null, members: [] });
+
 /** The keys under which a group lists a peer. The list may have missed the peer's key change. */
 export async function memberKeysOf({ store }: RowParts, { members }: Group, peerId: string) {
   const currentId = await currentIds(store);
   return members.filter((member) => currentId(memberId(member)) === peerId);
+}
+
+/** A peer that is no longer listed may still have a former group key, so it is excluded too. */
+async function keysToExclude(parts: RowParts, group: Group, nameOrId: string): Promise<string[]> {
+  // The store does not know a member who is no contact and has never written.
+  for (const member of group.members) await parts.store.addKey(memberId(member), member);
+  const peerId = await findAuthor(parts.store, nameOrId);
+
+  const listed = await memberKeysOf(parts, group, peerId);
+  if (listed.length > 0 || parts.own.isOwn(peerId)) return listed;
+  return Object.values(await parts.store.keysOf([peerId]));
 }
 
 /** Gives the group a new key, which the `excluded` public keys do not get. */
@@ -135,6 +151,7 @@ async function applyRequest(
     case 'join': {
       for (let latest = await invitedTo(parts, name); ;) {
         const { row } = latest;
+        await refuseIfLeft(parts, latest);
         const group = await save(latest);
         // An update that arrived before the group was saved was ignored, so check again.
         latest = await invitedTo(parts, name);
@@ -153,13 +170,12 @@ async function applyRequest(
     }
     case 'rotate': {
       const group = readGroup(paths.groups, name);
-      const without = peer === '' ? '' : await findAuthor(store, peer);
-      const publicKeys = await memberKeysOf(parts, group, without);
+      const publicKeys = peer === '' ? [] : await keysToExclude(parts, group, peer);
       return rowOf(parts, await rotate(parts, group, publicKeys, send));
     }
     case 'leave': {
       const group = readGroup(paths.groups, name);
-      await sendToAll(parts, group, invitationText({ name, key: null, members: [] }), send);
+      await sendToAll(parts, group, leavingText(name), send);
       removeGroup(paths.groups, name);
       return rowOf(parts, group);
     }
@@ -210,6 +226,26 @@ async function invitedTo(parts: RowParts, name: string): Promise<Group & { reado
   return { name, keys, members, error: null, row: newest.row };
 }
 
+/** The members dropped this peer when it left, and would send it nothing. */
+async function refuseIfLeft(
+  parts: RowParts,
+  { name, members, row }: Group & { readonly row: number },
+): Promise<void> {
+  const { store, own } = parts;
+  const [inviter] = members.map(memberId);
+
+  for await (const { envelope } of sealedMessages(parts, 'direct', row)) {
+    const { sender_id: sender, recipient_id: to } = envelope.header;
+    if (!own.isOwn(sender) || to !== inviter) continue;
+    const { text } = decodeText(envelope, await store.keysOf([to]), { own, groups: [] });
+    if (text === leavingText(name))
+      throw peerError(
+        'MESH_ERR_PEER_GROUP',
+        `This peer has left the group ${name}. Ask a member for a new invitation.`,
+      );
+  }
+}
+
 async function rowOf(parts: RowParts, group: Group): Promise<GroupView> {
   const [row] = groupRows([group], await namesIn(parts.store));
   return row ?? { name: group.name, members: [], error: group.error };
@@ -242,10 +278,11 @@ export function followGroups(
   // A peer that needs only to join a group confirms its messages, too.
   const invited = { name: '', keys: [] as Uint8Array[], members: [], error: null };
   let work = Promise.resolve();
-  const send: SendDirect = (to, text) => {
-    const day = Math.floor(parts.clock.now() / ASK_EVERY_MS);
-    return api.send({ to, text, id: hash('sha256', `${to} ${day} ${text}`) });
-  };
+  const sendOnceFor =
+    (cause: string | number): SendDirect =>
+    (to, text) =>
+      api.send({ to, text, id: hash('sha256', `${to} ${cause} ${text}`) });
+  const sendOnceIn = (ms: number) => sendOnceFor(Math.floor(parts.clock.now() / ms));
   const scan = async (): Promise<void> => {
     isWaiting = false;
     if (from === undefined) await findMembers(parts);
@@ -255,9 +292,12 @@ export function followGroups(
       for (const { envelope } of items) {
         if (envelope.header.kind === 'group') {
           if (isReadable(parts, envelope, invited)) await confirm(parts, envelope);
-          else if (!isReadable(parts, envelope)) await askForKeys(parts, envelope, send);
+          else if (!isReadable(parts, envelope))
+            await askForKeys(parts, envelope, sendOnceIn(ASK_EVERY_MS));
+          await inTurn(parts, () => correctAuthor(parts, envelope, sendOnceIn(CORRECT_EVERY_MS)));
           continue;
         }
+        const send = sendOnceFor(envelope.header.message_id);
         const key = await inTurn(parts, () => applyUpdate(parts, envelope, send));
         if (key) invited.keys = [Buffer.from(key, 'hex'), ...invited.keys].slice(0, KEYS_MAX);
         await onDirect(envelope);
@@ -369,6 +409,27 @@ async function askForKeys(parts: RowParts, { header }: Envelope, send: SendDirec
       await send(header.sender_id, invitationText({ name: group.name, key: null, members }));
 }
 
+/** A member who writes with a former key may have been restored, and still write to excluded peers. */
+async function correctAuthor(parts: RowParts, envelope: Envelope, send: SendDirect): Promise<void> {
+  const { store, paths } = parts;
+  for (const group of groupsIn(paths.groups)) {
+    if (!group.excluded?.length) continue;
+    if (!isReadable(parts, envelope, { ...group, keys: group.keys.slice(1) })) continue;
+
+    const author = (await currentIds(store))(envelope.header.sender_id);
+    const { [author]: publicKey } = await store.keysOf([author]);
+    if (publicKey && (await memberKeysOf(parts, group, author)).length > 0)
+      await sendState(parts, group, publicKey, send);
+  }
+}
+
+/** Sends one member the group's current key, members and exclusions. */
+async function sendState({ own }: RowParts, group: Group, member: string, send: SendDirect) {
+  await send(memberId(member), sharingText(group));
+  if (group.excluded?.length)
+    await send(memberId(member), reminderText(group, own.publicKey, member));
+}
+
 /** Returns the key of an invitation to a group that this peer has not joined. */
 async function applyUpdate(parts: RowParts, envelope: Envelope, send: SendDirect) {
   const { own, paths } = parts;
@@ -384,14 +445,14 @@ async function applyUpdate(parts: RowParts, envelope: Envelope, send: SendDirect
   const next = updated(group, from, own.publicKey, invitation);
   if (!next) return null;
 
-  const excluded = excludedBy(invitation);
+  const excluded = excludedFrom(group, invitation);
   if (excluded.some((key) => members.includes(key))) {
     // The sender's new key has not taken effect here, so the excluded member has the current one.
     await rotate(parts, group, excluded, send);
     return null;
   }
   if (invitation.key === null && invitation.members.length === 2) {
-    await send(memberId(from), sharingText(group));
+    await sendState(parts, group, from, send);
     return null;
   }
 

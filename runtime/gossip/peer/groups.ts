@@ -129,6 +129,7 @@ const invitationSchema = z.strictObject({
    * Null if the sender is leaving the group, or has changed its own key to the one in `members`.
    * A sender that lists its own key twice asks for the group's key; earlier releases change nothing.
    * If more keys follow, the sender has excluded them instead. 0.4.0 answers that with the group's key.
+   * If the second key is the recipient's, the rest are a reminder of earlier exclusions.
    */
   key: signingKeySchema.nullable(),
   members: z.array(signingKeySchema).max(MEMBERS_MAX),
@@ -155,6 +156,16 @@ export function invitationIn(text: string | null): Invitation | undefined {
 export const excludedBy = ({ key, members }: Invitation): string[] =>
   key === null ? members.slice(2) : [];
 
+/** Repeats a group's exclusions for a member who may have lost them. */
+export const reminderText = ({ name, excluded = [] }: Group, own: string, to: string): string =>
+  invitationText({ name, key: null, members: [own, to, ...excluded].slice(0, MEMBERS_MAX) });
+
+/** A reminder removes no member, because its sender may have missed a later invitation. */
+export function excludedFrom(group: Group, update: Invitation): string[] {
+  const isReminder = update.members[0] !== update.members[1];
+  return excludedBy(update).filter((key) => !isReminder || !group.members.includes(key));
+}
+
 export const excluding = (group: Group, publicKeys: readonly string[]): Group => ({
   ...group,
   members: group.members.filter((member) => !publicKeys.includes(member)),
@@ -172,8 +183,7 @@ export function updated(
   invitation: Invitation,
 ): Group | undefined {
   if (invitation.name !== group.name || !group.members.includes(from)) return undefined;
-  const excluded = excludedBy(invitation);
-  if (excluded.length > 0) return excluding(group, excluded);
+  if (excludedBy(invitation).length > 0) return excluding(group, excludedFrom(group, invitation));
   if (invitation.key === null) {
     const others = group.members.filter((member) => member !== from);
     return { ...group, members: [...others, ...invitation.members.slice(0, 1)] };

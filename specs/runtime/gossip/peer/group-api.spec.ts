@@ -1,6 +1,8 @@
 /** Groups whose members are offline while keys and memberships change. */
+import { cpSync, rmSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { metaCodec } from '../../../../runtime/gossip/meta-codec.ts';
+import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
 import type { OutagePeer } from '../../../simulation/outage-peer.ts';
 import { lossyWorld } from '../../../support/gossip/lossy-world.ts';
 
@@ -24,6 +26,106 @@ async function joined(...moreNames: string[]) {
   for (const peer of at.peers.slice(1)) await change(peer, 'join');
   return at;
 }
+
+/** Returns a function that restores Bob's store and groups. */
+async function backUpBob({ bob, folder, peers, run }) {
+  const { groups } = peerPaths(folder.file('bob'));
+  await run(peers);
+  await bob.backUp(true);
+  cpSync(groups, folder.file('backup'), { recursive: true });
+  await run(peers);
+
+  return async () => {
+    await bob.restore(true);
+    rmSync(groups, { recursive: true });
+    cpSync(folder.file('backup'), groups, { recursive: true });
+    await run(peers);
+  };
+}
+
+async function inSteps({ peers, run }, ...steps: (() => Promise<unknown>)[]) {
+  for (const step of steps) await step().then(() => run(peers));
+}
+
+describe('a member who has left', { tags: ['slow'] }, () => {
+  it('can be locked out, although it has kept the key', async () => {
+    await using at = await joined();
+    const { ann, bob } = at;
+    const restore = await backUpBob(at);
+    await inSteps(
+      at,
+      () => change(bob, 'leave'),
+      () => change(ann, 'rotate', bob),
+      restore,
+      () => say(bob, 'outside'),
+    );
+    expect(await heard(ann)).toEqual([]);
+  });
+
+  it('needs a new invitation to join again', async () => {
+    await using at = await joined();
+    const { ann, bob } = at;
+    await inSteps(at, () => change(bob, 'leave'));
+    await expect(change(bob, 'join')).rejects.toThrow('new invitation');
+
+    await inSteps(
+      at,
+      () => change(ann, 'invite', bob),
+      () => change(bob, 'join'),
+      () => say(ann, 'welcome'),
+    );
+    expect(await heard(bob)).toEqual(['welcome']);
+  });
+});
+
+describe('a restored member', { tags: ['slow'] }, () => {
+  it.each(['ann', 'bob'])('learns of an exclusion when %s writes', async (writer) => {
+    await using at = await joined('eve');
+    const [, bob, eve] = at.peers;
+    const restore = await backUpBob(at);
+    await inSteps(
+      at,
+      () => change(bob, 'rotate', eve),
+      restore,
+      () => say(at[writer], 'first'),
+      () => say(bob, 'secret'),
+      () => say(eve, 'outside'),
+    );
+    expect(await heard(eve)).not.toContain('secret');
+    expect(await heard(bob)).not.toContain('outside');
+  });
+
+  it('gets the key after each restore', async () => {
+    await using at = await joined();
+    const restore = await backUpBob(at);
+    await inSteps(at, () => change(at.ann, 'rotate'));
+    for (const text of ['first', 'second']) {
+      await inSteps(at, restore, () => say(at.ann, text));
+      expect(await heard(at.bob)).toEqual([text]);
+    }
+  });
+
+  it('does not lock out a member who was invited again', async () => {
+    await using at = await joined('eve');
+    const [ann, bob, eve] = at.peers;
+    await change(ann, 'rotate', eve);
+    const restore = await backUpBob(at);
+    const request = {
+      mesh: 'group/1',
+      name: 'ops',
+      key: null,
+      members: [ann.own.publicKey, ann.own.publicKey],
+    };
+    await inSteps(
+      at,
+      () => change(ann, 'invite', eve),
+      restore,
+      () => ann.api.send({ to: bob.own.peerId, text: JSON.stringify(request) }),
+      () => say(eve, 'back'),
+    );
+    expect(await heard(ann)).toEqual(['back']);
+  });
+});
 
 describe('a member who changed its key before joining', { tags: ['slow'] }, () => {
   it.each([
