@@ -3,6 +3,7 @@ import {
   credentials,
   status,
   Client,
+  Metadata,
   ServerCredentials,
   type ServiceError,
   type StatusObject,
@@ -31,6 +32,7 @@ const method = (name: string, requestStream: boolean, responseStream: boolean) =
 const ECHO = {
   unary: method('Unary', false, false),
   fails: method('Fails', false, false),
+  metadata: method('Metadata', false, false),
   counts: method('Counts', false, true),
   both: method('Both', true, true),
 } satisfies ServiceDefinition;
@@ -40,6 +42,8 @@ const ECHO_SERVICE: UntypedServiceImplementation = {
     done(null, call.request),
   fails: (_: unknown, done: (error: object) => void) =>
     done({ code: status.NOT_FOUND, details: 'no such thing' }),
+  metadata: (call: { metadata: Metadata }, done: (error: null, reply: Buffer) => void) =>
+    done(null, Buffer.from(JSON.stringify(call.metadata.getMap()))),
   counts: (call: { write(one: Buffer): void; end(): void }) => {
     for (let count = 1; count <= 3; count++) call.write(Buffer.from(String(count)));
     call.end();
@@ -77,9 +81,9 @@ async function start() {
     ...world,
     client,
     server,
-    call: (path: string, message: Buffer) =>
+    call: (path: string, message: Buffer, metadata = new Metadata()) =>
       new Promise<Buffer>((resolve, reject) => {
-        client.makeUnaryRequest(path, same, same, message, (error, reply) => {
+        client.makeUnaryRequest(path, same, same, message, metadata, (error, reply) => {
           if (error) reject(error);
           else resolve(reply as Buffer);
         });
@@ -112,6 +116,19 @@ describe('a gRPC service behind the edge', needs('openssl'), () => {
     await expect(world.call('/no.Such/Call', Buffer.from('x'))).rejects.toMatchObject({
       code: status.UNIMPLEMENTED,
     });
+  });
+
+  it('receives metadata with underscores, unless it imitates another header', async () => {
+    await using world = await start();
+    const metadata = Metadata.fromHttp2Headers({
+      tenant_id: '7',
+      'remote-user': 'ann',
+      remote_user: 'forged',
+      x_forwarded_for: 'forged',
+    });
+    const reply = String(await world.call(ECHO.metadata.path, Buffer.alloc(0), metadata));
+    expect(reply).toContain('"tenant_id":"7"');
+    expect(reply).not.toContain('forged');
   });
 
   it('sends and receives at the same time', async () => {

@@ -215,6 +215,12 @@ describe('the client information forwarded to an instance', () => {
     expect(reply).not.toContain('Remote_User');
   });
 
+  it('includes no gRPC metadata with an underscore if the app speaks HTTP/1.1', async () => {
+    const reply = await asked([], 'Content-Type: application/grpc\r\nRemote_User: ann\r\n');
+    expect(reply).toContain('application/grpc');
+    expect(reply).not.toMatch(/remote_user/i);
+  });
+
   it('is taken from a trusted proxy, without the addresses that its client claimed', async () => {
     const reply = await asked([...LOOPBACK, '10.0.0.0/8'], FORWARDED);
     expect(reply).toContain(
