@@ -6,6 +6,16 @@
  */
 export const PHP_ROUTER_SETTING = 'mesh.router=1';
 
+const UPLOAD_LIMIT =
+  /^[ \t]*(upload_max_filesize|post_max_size|max_file_uploads|max_input_vars)[ \t]*=[ \t]*["']?(\d+[KMGkmg]?)\b/gm;
+
+/**
+ * Converts the upload limits in a `.user.ini` to arguments. The built-in server does not read that
+ * file, and a script cannot raise these limits itself.
+ */
+export const phpUploadLimits = (userIni: string): string[] =>
+  [...userIni.matchAll(UPLOAD_LIMIT)].flatMap(([, name, value]) => ['-d', `${name}=${value}`]);
+
 /**
  * PHP runs this script before each request, and handles the request itself if it returns false.
  * SCRIPT_NAME is the decoded path of the file that PHP has chosen.
@@ -16,6 +26,57 @@ if (preg_match('~/\.(?!well-known/)|^/(mesh\.json|mesh\.toml|apps\.toml|Procfile
   exit("Not found\n");
 }
 if (($_SERVER['HTTP_X_FORWARDED_PROTO'] ?? '') === 'https') $_SERVER['HTTPS'] = 'on';
+
+// The functions keep their variables out of the app's global scope.
+(function () {
+  $host = $_SERVER['HTTP_X_FORWARDED_HOST'] ?? '';
+  if (!preg_match('~^(.+?)(?::(\d+))?$~', $host, $parts)) return;
+  $_SERVER['SERVER_NAME'] = $parts[1];
+  $_SERVER['SERVER_PORT'] = $parts[2] ?? (isset($_SERVER['HTTPS']) ? '443' : '80');
+
+  // Frameworks accept a forwarded host, prefix or user only from the address of their proxy.
+  if ($host !== ($_SERVER['HTTP_HOST'] ?? '')) return;
+  if (isset($_SERVER['HTTP_X_FORWARDED_PREFIX']) || isset($_SERVER['HTTP_X_FORWARDED_USER'])) return;
+  $_SERVER['REMOTE_ADDR'] = $_SERVER['HTTP_X_FORWARDED_FOR'] ?? $_SERVER['REMOTE_ADDR'];
+})();
+
+// The relative links of a folder's page need the final slash. API clients may not follow a redirect.
+(function () {
+  if ($_SERVER['REQUEST_METHOD'] !== 'GET') return;
+  if (strpos($_SERVER['HTTP_ACCEPT'] ?? '', 'text/html') === false) return;
+  $path = explode('?', $_SERVER['REQUEST_URI'])[0];
+  $folder = rawurldecode($path);
+  if (!in_array($_SERVER['SCRIPT_NAME'], ["$folder/index.php", "$folder/index.html"], true)) return;
+
+  header('Location: ./' . basename($path) . '/' . substr($_SERVER['REQUEST_URI'], strlen($path)));
+  exit;
+})();
+
+// PHP ignores Range, which players need in order to seek.
+(function () {
+  if ($_SERVER['REQUEST_METHOD'] !== 'GET' || isset($_SERVER['HTTP_IF_RANGE'])) return;
+  if (!preg_match('~^bytes=(\d+)-(\d*)$~', $_SERVER['HTTP_RANGE'] ?? '', $range)) return;
+  $file = $_SERVER['DOCUMENT_ROOT'] . $_SERVER['SCRIPT_NAME'];
+  $type = [
+    'mp4' => 'video/mp4', 'm4v' => 'video/mp4', 'mov' => 'video/quicktime', 'webm' => 'video/webm',
+    'mp3' => 'audio/mpeg', 'm4a' => 'audio/mp4', 'ogg' => 'audio/ogg', 'wav' => 'audio/wav',
+  ][strtolower(pathinfo($file, PATHINFO_EXTENSION))] ?? null;
+  if ($type === null || !is_file($file) || !is_readable($file)) return;
+
+  $size = filesize($file);
+  $first = (int) $range[1];
+  $last = min($range[2] === '' ? $size : (int) $range[2], $size - 1);
+  $length = $last - $first + 1;
+  if ($length < 1) return;
+
+  header("Content-Range: bytes $first-$last/$size", true, 206);
+  header("Content-Type: $type");
+  header("Content-Length: $length");
+  while (ob_get_level() > 0 && ob_end_clean());
+  stream_copy_to_stream(fopen($file, 'rb'), fopen('php://output', 'wb'), $length, $first);
+  exit;
+})();
+
 if (is_file($_SERVER['DOCUMENT_ROOT'] . $_SERVER['SCRIPT_NAME'])) return false;
 if (!is_file($_SERVER['DOCUMENT_ROOT'] . '/index.php')) return false;
 

@@ -18,7 +18,7 @@ import {
   readManifest,
   versionOf,
 } from './folder-manifest.ts';
-import { PHP_ROUTER_SETTING } from './php-router.ts';
+import { PHP_ROUTER_SETTING, phpUploadLimits } from './php-router.ts';
 import { procfileIn, readProcfile } from './procfile.ts';
 import {
   BEFORE_PROGRAM,
@@ -401,7 +401,8 @@ function byPhp(folder: string, root: string): Found {
       `php -S ignores .htaccess, so anyone can fetch the files that these protect: ${closed.join(', ')}. Move those files out of the served folder, or start Apache from a Procfile.`,
     );
   const served = root === '.' ? DIR : `${DIR}/${root}`;
-  const args = ['-S', `127.0.0.1:${PORT}`, '-t', served, ...PHP_SESSIONS, '-d', PHP_ROUTER_SETTING];
+  const settings = [...PHP_SESSIONS, ...phpUploadLimits(textIn(folder, `${root}/.user.ini`))];
+  const args = ['-S', `127.0.0.1:${PORT}`, '-t', served, ...settings, '-d', PHP_ROUTER_SETTING];
   // With PHP's default of one process, a slow page stalls every visitor.
   const env = { PHP_CLI_SERVER_WORKERS: '4' };
   return {

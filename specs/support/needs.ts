@@ -84,6 +84,7 @@ const NEEDS = {
   pasta: program('pasta'),
   pebble: program('pebble'),
   pgbouncer: program('pgbouncer'),
+  php: program('php'),
   postgres: {
     isHere: () => initdb !== undefined,
     missing: 'PostgreSQL is missing (apt-get install postgresql)',

@@ -1,0 +1,72 @@
+import { spawn } from 'node:child_process';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { PHP_ROUTER } from '../../../runtime/workload/php-router.ts';
+import { findStart } from '../../../runtime/workload/start-command.ts';
+import { freePort } from '../../support/mesh/free-port.ts';
+import { needs } from '../../support/needs.ts';
+import { put, scratch } from '../../support/scratch.ts';
+import { eventually } from '../../support/until.ts';
+
+const SITE = {
+  'index.php': '<?php echo "$_SERVER[REMOTE_ADDR] $_SERVER[SERVER_NAME] $_SERVER[SERVER_PORT]";',
+  'admin/index.php': '<?php echo ini_get("upload_max_filesize"), " ", ini_get("post_max_size");',
+  '.user.ini': 'upload_max_filesize = "64M" ; photos\r\npost_max_size=65M\r\n;post_max_size=1M',
+  'film.mp4': '0123456789',
+};
+
+describe('a detected PHP site', needs('php'), () => {
+  const cleanup = new DisposableStack();
+  let port = 0;
+  const get = (path: string, headers = {}) =>
+    fetch(`http://127.0.0.1:${port}${path}`, { headers, redirect: 'manual' });
+
+  beforeAll(async () => {
+    const folder = cleanup.use(scratch());
+    const site = folder.file('site');
+    put(site, SITE);
+    put(folder.path, { 'router.php': PHP_ROUTER });
+
+    port = await freePort();
+    const { args = [] } = findStart(site, 'site').manifest.runtime;
+    const expanded = args.map((arg) => arg.replace('{dir}', site).replace('{port}', `${port}`));
+    cleanup.use(spawn('php', [...expanded, folder.file('router.php')], { stdio: 'ignore' }));
+    await eventually(async () => void (await get('/')));
+  });
+  afterAll(() => cleanup.dispose());
+
+  it("sees the visitor's address, unless it has to recognize the proxy", async () => {
+    const forwarded = { 'x-forwarded-for': '203.0.113.7', 'x-forwarded-host': `127.0.0.1:${port}` };
+    expect(await (await get('/', forwarded)).text()).toMatch(/^203\.0\.113\.7 /);
+
+    const underPath = await get('/', { ...forwarded, 'x-forwarded-prefix': '/blog' });
+    expect(await underPath.text()).toMatch(/^127\.0\.0\.1 /);
+  });
+
+  it('sees its public name and port', async () => {
+    const response = await get('/', { 'x-forwarded-host': 'a.test', 'x-forwarded-proto': 'https' });
+    expect(await response.text()).toMatch(/ a\.test 443$/);
+  });
+
+  it("adds the slash to a folder's address, for browsers only", async () => {
+    const browser = { accept: 'text/html' };
+    expect((await get('/admin?a=1', browser)).headers.get('location')).toBe('./admin/?a=1');
+    for (const path of ['/', '/admin/', '/admin/users', '/about'])
+      expect((await get(path, browser)).status).toBe(200);
+    expect((await get('/admin')).status).toBe(200);
+  });
+
+  it('has the upload limits of its .user.ini', async () => {
+    expect(await (await get('/admin/')).text()).toBe('64M 65M');
+  });
+
+  it.each([
+    ['0-1', 206, 'bytes 0-1/10', '01'],
+    ['7-', 206, 'bytes 7-9/10', '789'],
+    ['8-99', 206, 'bytes 8-9/10', '89'],
+    ['10-', 200, null, '0123456789'],
+  ])('answers a request for the bytes %s of a video', async (range, ...expected) => {
+    const response = await get('/film.mp4', { range: `bytes=${range}` });
+    const { status, headers } = response;
+    expect([status, headers.get('content-range'), await response.text()]).toEqual(expected);
+  });
+});
