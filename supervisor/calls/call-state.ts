@@ -25,6 +25,8 @@ export interface CallState extends CallAttempt {
   readonly askedAtMs?: number | undefined;
   /** Set during the backoff of such a call. It goes to the front of the queue afterwards. */
   readonly isBackingOff?: true | undefined;
+  /** The trace context of the step that began the call. */
+  readonly trace?: string;
 }
 
 export interface StoredCall extends CallState {
@@ -64,12 +66,13 @@ export const callsIn = (snapshot: unknown): StoredCall[] =>
   Array.from(promisesIn(snapshot), ([name, call]) => ({ name, ...call }));
 
 /** Gives a call a new set of attempts. */
-export const renewed = ({ key, attempt, error }: CallState, nowMs: number): CallState => ({
+export const renewed = ({ key, attempt, error, trace }: CallState, nowMs: number): CallState => ({
   key,
   attempt,
   error,
   earlierAttempts: attempt,
   dueAtMs: nowMs,
+  ...(trace && { trace }),
 });
 
 /** Renews the failed calls of a valid record. Returns undefined if no call changes. */

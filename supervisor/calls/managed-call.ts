@@ -11,7 +11,7 @@ import type { ChildSpec } from '../child-spec.ts';
 import type { Child } from '../child.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { supervisorError } from '../errors.ts';
-import type { AsyncScope } from '../ports.ts';
+import type { AsyncScope, Tracer } from '../ports.ts';
 import type { TreeScope } from '../supervisor.ts';
 import { handlesError } from '../xstate/child-errors.ts';
 import { RUNNING, STOP_SIGNAL, cellOf, internals, srcOf } from '../xstate/shape.ts';
@@ -108,6 +108,10 @@ class ManagedCall {
     };
   }
 
+  get #tracer(): Tracer | undefined {
+    return this.#child.durable && this.#tree.persistence?.tracer;
+  }
+
   #newCall(): CallState {
     const { host, random, clock } = this.#tree;
     const count = (keyCounts.get(host) ?? 0) + 1;
@@ -115,12 +119,18 @@ class ManagedCall {
 
     const key = `${random.hex(12)}-${count.toString(36)}`;
     const nowMs = clock.now();
-    return { key, attempt: 0, dueAtMs: nowMs, askedAtMs: askTime(this.#cell, nowMs) };
+    const call = { key, attempt: 0, dueAtMs: nowMs, askedAtMs: askTime(this.#cell, nowMs) };
+    const trace = this.#tracer?.current();
+    return trace ? { ...call, trace } : call;
   }
 
   #start({ call }: CallSnapshot): void {
     if (internals(this.#cell.actor)._processingStatus !== RUNNING) return;
-    this.#context = this.#tree.host.capture();
+
+    const tracer = this.#tracer;
+    const capture = () => this.#tree.host.capture();
+    const hasLeftTrace = tracer && call?.trace && call.trace !== tracer.current();
+    this.#context = hasLeftTrace ? tracer.within(call.trace, capture) : capture();
 
     // Only an operator renews a keyed actor's call, so a lost suspension grants no attempts.
     if (call?.hasFailed && this.#child.supervisor.spec.keyed) this.#suspendSoon();
@@ -224,6 +234,8 @@ class ManagedCall {
     this.#release();
 
     const failed = { ...call, error: errorText(error) };
+    this.#traceFailure(failed.error);
+
     const used = call.attempt - (call.earlierAttempts ?? 0);
     if (used < attempts && !classify(isFinal, error)) {
       const delayMs = Math.max(afterMs, backoffDelayMs(backoff, used - 1, random) || 0);
@@ -235,6 +247,13 @@ class ManagedCall {
     if (!this.#child.durable || handlesError(internals(parent), id, error)) return undefined;
     this.#suspendSoon();
     return { ...failed, hasFailed: true };
+  }
+
+  #traceFailure(error: string): void {
+    this.#tracer?.step(
+      { path: this.#child.path, machine: this.#name, event: 'mesh.attempt.failed', isRoot: false },
+      () => ({ error }),
+    );
   }
 
   /** Leaves the queue, or ends the running attempt. */

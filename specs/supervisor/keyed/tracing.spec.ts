@@ -146,6 +146,27 @@ it('a trace follows messages between keyed, durable and plain actors, and marks 
   await eventually(() => expect(chainsTo('a add')).toEqual(['cyd > order tell > a add']));
 });
 
+it('a restored call stays in its trace, which shows its failed attempts', async () => {
+  using journal = journalInMemory();
+  const child = { calls: { charge: { backoff: { minMs: 3_600_000 } } } };
+  {
+    const charge = fromPromise(() => Promise.reject(new Error('busy')));
+    const logic = order.provide({ actors: { charge } });
+    await using tree = await start(shopOf({ logic, child }), { journal });
+    await inSpan('ann', () => tree.sendDurably('shop/order/1', { type: 'pay' }));
+    await eventually(async () =>
+      expect((await tree.cluster.get('shop/order/1')).calls).toMatchObject([{ error: 'busy' }]),
+    );
+  }
+
+  await using tree = await start(shopOf({ logic: order, child }), { journal });
+  await tree.cluster.retry('shop/order/1');
+  await eventually(() => expect(chainsTo('order book')).toHaveLength(1));
+  expect(chainsTo('order book')).toEqual([`ann > ${CHARGED} > order book`]);
+  for (const name of ['bank', 'charge mesh.attempt.failed'])
+    expect(chainsTo(name)).toEqual([`ann > order pay > ${name}`]);
+});
+
 it('tracing is refused without the optional package', async () => {
   const program = `
     import { registerHooks } from 'node:module';
