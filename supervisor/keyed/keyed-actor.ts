@@ -67,6 +67,13 @@ export class Snapshots {
     for (const observer of observers) if (this.#remove(path, observer)) observer.complete?.();
   }
 
+  /** Makes way for this row after the database has lost commits, in a restore or a failover. */
+  #rewind({ path, rev }: ActorRow): void {
+    this.forget(path, []);
+    const observers = this.#observers.get(path);
+    for (const observer of observers?.keys() ?? []) observers?.set(observer, rev - 1);
+  }
+
   last(path: string): Snapshot<unknown> | undefined {
     const row = this.#rowOf(path);
     return row && this.#restore(row);
@@ -85,8 +92,11 @@ export class Snapshots {
     this.#reading.paths.add(path);
     const cached = this.#rowOf(path);
     const row = (await this.#reading.rows).get(path);
+    if (cached && cached === this.#rowOf(path)) {
+      if (!row) this.forget(path, []);
+      else if (isLost(cached, row)) this.#rewind(row);
+    }
     if (row) this.remember(row);
-    else if (cached && cached === this.#rowOf(path)) this.forget(path, []);
     return row && this.last(path);
   }
 
@@ -135,6 +145,9 @@ export class Snapshots {
       ]),
     );
     const fromStart = new Set(revisions.filter(({ rev }) => rev === 0).map(({ path }) => path));
+    const known = new Map(
+      revisions.map(({ path, rev }) => [path, Math.max(rev, this.#rowOf(path)?.rev ?? 0)]),
+    );
 
     const load: ClusterStore['load'] = (some) =>
       this.#loop.retry('Watching actors', () => store.load(some));
@@ -142,6 +155,7 @@ export class Snapshots {
       for (const path of paths) {
         const row = rows.get(path);
         const seen = informed.get(path) ?? [];
+        if (row?.rev && row.rev < (known.get(path) ?? 0)) this.#rewind(row);
         if (row?.rev) this.remember(row);
         else if (seen.length > 0 && (row || fromStart.has(path))) this.forget(path, seen);
       }
@@ -201,6 +215,13 @@ export class Snapshots {
     return this.#revs.get(snapshot) ?? 0;
   }
 }
+
+const textOf = ({ split, record }: ActorRow) => split?.head ?? record;
+
+/** Whether a later read shows that a commit is gone. Another commit may have taken its `rev`. */
+const isLost = (known: ActorRow, read: ActorRow): boolean =>
+  read.rev < known.rev ||
+  (read.rev === known.rev && read.isIntact !== false && textOf(read) !== textOf(known));
 
 const sizeOf = (row: ActorRow | undefined): number =>
   row ? row.path.length + (row.record?.length ?? 0) : 0;

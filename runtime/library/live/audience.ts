@@ -180,7 +180,9 @@ export class Audience {
       },
     });
     this.#suspensionRead ??= this.#host.watchSuspension();
-    this.#saw((await this.#tree.read(this.#path)) ?? actor.getSnapshot());
+    const snapshot = (await this.#tree.read(this.#path)) ?? actor.getSnapshot();
+    // Only the subscription may go back, which it does after the database has lost commits.
+    if (this.#revOf(snapshot) > this.#rev) this.#saw(snapshot);
     await this.#suspensionRead;
 
     if (this.#end === 'interrupted')
@@ -202,10 +204,13 @@ export class Audience {
     throw notAllowed();
   }
 
+  #revOf(snapshot: AnyMachineSnapshot): number {
+    return this.#tree.cluster?.revOf(snapshot) ?? 0;
+  }
+
   #saw(snapshot: AnyMachineSnapshot): void {
-    const rev = this.#tree.cluster?.revOf(snapshot) ?? 0;
-    if (rev <= this.#rev || this.#end) return;
-    this.#rev = rev;
+    if (this.#end) return;
+    this.#rev = this.#revOf(snapshot);
     this.#unread = snapshot;
     this.#publishSoon();
   }
