@@ -232,6 +232,14 @@ export function clusterStoreSuite(open) {
     expect((await store.messages(ALL))[0].event).toBe(message(0).event);
   });
 
+  it('finds the selected recipients of requests, newest first', async () => {
+    const request = (key) => ({ ...message(key), event: '{"type":"get","replyTo":"a//@1//x"}' });
+    const elsewhere = { ...request(5), slot: 5000 };
+    await store.post(7, 1, [request(1), message(2), request(3), request(4), elsewhere]);
+    const found = await store.requested({ ...ALL, except: ['a/3'] });
+    expect(found.map(({ path }) => path)).toEqual(['a/4', 'a/1']);
+  });
+
   it('selects messages by slot, with exceptions, and replies by their address', async () => {
     const elsewhere = [3, 4].map((key) => ({ ...message(key), slot: 5000 }));
     await store.post(7, 1, [

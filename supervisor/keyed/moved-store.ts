@@ -115,6 +115,7 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
     backlog: async (...range) =>
       (await store.backlog(...range)).map((row) => withPath(row, toCurrent)),
     messages: (selection, after) => store.messages(selected(selection), after).then(current),
+    requested: (selection) => store.requested(selected(selection)).then(current),
     async replies(prefix) {
       const local = prefix.slice(rootOf(prefix).length);
       const prefixes = new Set([prefix, ...roots.map((root) => root + local)]);

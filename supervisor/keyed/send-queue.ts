@@ -1,6 +1,6 @@
 /**
  * Queues the messages that a process sends from outside a keyed actor. Only one batch is in flight
- * at a time, which preserves their order.
+ * at a time, which preserves their order for each recipient.
  */
 import type { EventObject } from 'xstate';
 import { withTimeout, type TimerId } from '../../machines/kernel/clock.ts';
@@ -12,8 +12,9 @@ import type { LossPolicy } from '../durable/stored-errors.ts';
 import { DirectRequest } from './direct-request.ts';
 import { Backlog } from './backlog.ts';
 import { clusterError } from './errors.ts';
+import { LockedRecipients } from './locked-recipients.ts';
 import { Loop, type ClusterScope } from './loop.ts';
-import { BATCH_CHARS_MAX, BATCH_MAX, type Message, type PostedMessage } from './store.ts';
+import { BATCH_CHARS_MAX, BATCH_MAX, IdLocked, type Message, type PostedMessage } from './store.ts';
 
 export const MESSAGE_CHARS_MAX = 1024 * 1024;
 /** The ID and the path together must fit in a database index. */
@@ -49,8 +50,9 @@ export class SendQueue {
   readonly #direct: DirectPath;
   readonly #loop: Loop;
   readonly #backlog: Backlog;
+  readonly #locked: LockedRecipients;
   /** The queued messages, including the batch in flight. */
-  readonly #messages: OutgoingMessage[] = [];
+  #messages: OutgoingMessage[] = [];
   #chars = 0;
   #batch = 0;
   #sweep: TimerId;
@@ -61,6 +63,7 @@ export class SendQueue {
     this.#direct = direct;
     this.#loop = new Loop(scope, 'outbox', () => this.#turn());
     this.#backlog = new Backlog(scope, this.#loop);
+    this.#locked = new LockedRecipients(scope);
   }
 
   /** Returns false if the message was rejected immediately. */
@@ -73,7 +76,7 @@ export class SendQueue {
     this.#messages.push(message);
     this.#chars += message.event.length;
     if (message.deadlineMs < Infinity) this.#arm();
-    if (this.#messages.length === 1) this.#loop.wake();
+    if (this.#messages.length === 1 || !this.#locked.isEmpty) this.#loop.wake();
     return true;
   }
 
@@ -125,9 +128,10 @@ export class SendQueue {
   }
 
   async #turn(): Promise<number> {
-    const { store, inbox, posted } = this.#scope;
-    const batch = this.#nextBatch();
+    const chosen = this.#locked.isEmpty ? undefined : this.#locked.choose(this.#messages);
+    const batch = firstBatchOf(chosen?.messages ?? this.#messages);
     if (batch.length === 0) {
+      if (chosen) return this.#locked.delayMs;
       this.#onEmpty?.();
       if (!this.#backlog.isBehind) return Infinity;
       await this.#backlog.overflowOf([]);
@@ -137,40 +141,63 @@ export class SendQueue {
 
     const admitted = await this.#admit(batch);
     const [unique, repeated] = splitRepeated(admitted);
-    const number = ++this.#batch;
-    const duplicates = new Set(
-      await this.#loop.retry('Storing messages', () => store.post(inbox, number, unique)),
-    );
+    const known = await this.#post(unique);
+    if (known === 'locked') {
+      this.#remove(batch.filter((message) => !admitted.includes(message)));
+      this.#locked.add(admitted, chosen?.group);
+      return 0;
+    }
+
+    const duplicates = new Set(known);
     if (duplicates.size + repeated.length > 0)
       await this.#checkReuse([...unique.filter((_, at) => duplicates.has(at)), ...repeated]);
 
-    for (const { event } of this.#messages.splice(0, batch.length)) this.#chars -= event.length;
+    this.#remove(batch);
     unique.forEach((message, at) => message.resolve({ isDuplicate: duplicates.has(at) }));
     for (const message of repeated) message.resolve({ isDuplicate: true });
-    posted(unique);
+    this.#scope.posted(unique);
     return 0;
   }
 
+  /** Returns the indexes of the messages whose ID was already known. */
+  #post(messages: readonly OutgoingMessage[]): Promise<readonly number[] | 'locked'> {
+    const { store, inbox } = this.#scope;
+    const number = ++this.#batch;
+    let mayBeStored = false;
+    return this.#loop.retry('Storing messages', async () => {
+      try {
+        return await store.post(inbox, number, messages);
+      } catch (error) {
+        if (error instanceof IdLocked && !mayBeStored) return 'locked';
+        // This attempt may still take effect, so the batch must keep its number and its messages.
+        mayBeStored = true;
+        throw error;
+      }
+    });
+  }
+
+  /** The messages must be in the order of the queue. */
+  #remove(messages: readonly OutgoingMessage[]): void {
+    for (const { event } of messages) this.#chars -= event.length;
+    const isFront = this.#messages[messages.length - 1] === messages.at(-1);
+    if (isFront) this.#messages.splice(0, messages.length);
+    else {
+      const removed = new Set(messages);
+      this.#messages = this.#messages.filter((message) => !removed.has(message));
+    }
+  }
+
   /** Later messages wait meanwhile, so that they cannot overtake a request that must be stored after all. */
-  async #applyDirectly({ path, event, replyTo }: OutgoingMessage): Promise<boolean> {
+  async #applyDirectly(message: OutgoingMessage): Promise<boolean> {
+    const { path, event, replyTo } = message;
     if (replyTo === undefined) return false;
     const condition = { path, sender: this.#scope.inbox, batch: ++this.#batch };
     const request = new DirectRequest(event, replyTo, condition);
     this.#direct.offer(request);
     if (!(await request.isApplied(this.#loop))) return false;
-    if (this.#messages.shift()) this.#chars -= event.length;
+    this.#remove([message]);
     for (const reply of request.replies) this.#direct.deliver(reply);
     return true;
-  }
-
-  #nextBatch(): OutgoingMessage[] {
-    const batch: OutgoingMessage[] = [];
-    let chars = 0;
-    for (const message of this.#messages) {
-      chars += message.event.length;
-      if (batch.push(message) === BATCH_MAX || chars >= BATCH_CHARS_MAX) break;
-    }
-    return batch;
   }
 
   /** Rejects the messages whose mailbox is full. */
@@ -201,6 +228,16 @@ export class SendQueue {
     message.deadlineMs = Infinity;
     message.reject(journalError('MESH_ERR_JOURNAL_EVENT_TIMED_OUT', text, options));
   }
+}
+
+function firstBatchOf(messages: readonly OutgoingMessage[]): OutgoingMessage[] {
+  const batch: OutgoingMessage[] = [];
+  let chars = 0;
+  for (const message of messages) {
+    chars += message.event.length;
+    if (batch.push(message) === BATCH_MAX || chars >= BATCH_CHARS_MAX) break;
+  }
+  return batch;
 }
 
 /** Separates out messages that repeat an earlier ID for the same actor in this batch. */

@@ -398,6 +398,26 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       expect(await itemsOf(tree, ORDER)).toEqual([1]);
     });
 
+    it.each([
+      ['COMMIT', [1, 3]],
+      ['ROLLBACK', [2, 3]],
+    ])('serves other actors while a duplicate id waits for a %s', async (end, items) => {
+      const [tree, client] = [await start(), await connected()];
+      const send = (path, item, options) =>
+        tree.sendDurably(path, add(item), { timeoutMs: HOUR, ...options });
+      await client.query('BEGIN');
+      await send(ORDER, 1, { id: 'a', client });
+
+      const duplicate = send(ORDER, 2, { id: 'a' });
+      await Promise.all(ORDERS.slice(0, 3).map((path) => send(path, 0, { id: 'a' })));
+      tree.send(ORDER, add(3));
+      expect(await itemsOf(tree, ORDERS[0])).toEqual([0]);
+
+      await client.query(end);
+      expect(await duplicate).toEqual({ isDuplicate: end === 'COMMIT' });
+      expect(await itemsOf(tree, ORDER)).toEqual(items);
+    });
+
     it('refuses another database, a full mailbox, SQLite and an actor that is not keyed', async () => {
       const [tree, client] = [
         await start({ owns: false }, shopOf({ child: { mailbox: { capacity: 1 } } })),

@@ -20,9 +20,11 @@ import {
   CLEANED_MAX,
   ALL_INBOXES,
   ID_RETENTION_MS,
+  IdLocked,
   MESSAGES_MAX,
   PAGE_BYTES_MAX,
   PARKED_OFFSET,
+  REQUEST_SEARCH,
   SHOWN_MAX,
   SLOTS,
   type Changes,
@@ -76,6 +78,10 @@ const STALE = new Set<unknown>(['23502', '22012']);
  */
 const RECONNECT_MS = 250;
 
+/** How long a batch waits for an ID in another transaction. All later messages wait meanwhile. */
+const ID_LOCK_MS = 50;
+const LOCK_NOT_AVAILABLE = '55P03';
+
 const MS = `interval '1 millisecond'`;
 const PROCESSES = `SELECT node, name, coalesce(inbox, node) AS inbox, versions, moves FROM @.mesh_node ORDER BY node`;
 /** Written with NOT IN, so that the planner expects many rows and walks the index in order. */
@@ -83,6 +89,13 @@ const SELECTED = `(${MASK_BYTE} NOT IN ('', '\\x00') AND path <> ALL ($2::text[]
   OR path = ANY ($3::text[]))`;
 
 const NO_SUSPENSIONS = `(SELECT '' AS path, '' AS code, '' AS reason, now() AS at LIMIT 0)`;
+
+function postErrorOf(cause: unknown): unknown {
+  const isIdLocked =
+    codeOf(cause) === LOCK_NOT_AVAILABLE &&
+    (cause as { where?: string }).where?.includes('mesh_id');
+  return isIdLocked ? new IdLocked('an open transaction has the same event id', { cause }) : cause;
+}
 
 /** Reads messages as one row, because `pg` spends more time on each row than on its bytes. */
 async function messagesWhere(
@@ -300,11 +313,14 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const columns = { slot: 'int', path: 'text', event: 'text' } as const;
       const isTurn = 'EXISTS (SELECT FROM turn)';
       const saved = savingOutcomes(values, messages, isTurn).map((part) => `, saved AS (${part})`);
+      const hasIds = messages.some(({ id }) => id !== undefined);
+      // The timeout is set once the sender's row is locked, and ends with the statement.
+      const result = hasIds ? `set_config('lock_timeout', '${ID_LOCK_MS}', true)` : '1';
       const turn = `turn AS (INSERT INTO @.mesh_sender AS s (sender, batch) VALUES ($1, $2)
-        ON CONFLICT (sender) DO UPDATE SET batch = $2, at = now() WHERE s.batch < $2 RETURNING 1)${saved.join()}`;
+        ON CONFLICT (sender) DO UPDATE SET batch = $2, at = now() WHERE s.batch < $2 RETURNING ${result})${saved.join()}`;
       const store = 'INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event';
 
-      if (messages.every(({ id }) => id === undefined)) {
+      if (!hasIds) {
         const table = tableOf(values, messages, columns);
         await query(`WITH ${turn} ${store} FROM ${table} WHERE ${isTurn} ORDER BY n`, ...values);
         return [];
@@ -327,7 +343,9 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         known AS (SELECT n FROM letters WHERE id IS NOT NULL AND (path, id) NOT IN (SELECT * FROM fresh)),
         stored AS (${store} FROM letters WHERE n NOT IN (SELECT n FROM known) ORDER BY n)
         SELECT (SELECT coalesce(json_agg(n - 1), '[]') FROM known) AS known FROM turn`;
-      const [first] = await query<{ known: number[] }>(sql, ...values);
+      const [first] = await query<{ known: number[] }>(sql, ...values).catch((error: unknown) => {
+        throw postErrorOf(error);
+      });
       if (first) return first.known;
 
       // The batch was already stored, but the response was lost. Its own IDs do not count as
@@ -377,6 +395,15 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         after.commits,
         after.moves,
       );
+    },
+
+    requested({ slots, except, also }) {
+      const { mark, messages, bytes } = REQUEST_SEARCH;
+      const sql = `SELECT path FROM @.mesh_mail
+        WHERE seq > (SELECT greatest(0, max(seq) - ${messages}) FROM @.mesh_mail) AND ${SELECTED}
+          AND CASE WHEN octet_length(event) <= ${bytes} THEN event LIKE '%${mark}%' END
+        ORDER BY seq DESC LIMIT (SELECT ${BATCH_MAX})`;
+      return query(sql, slots, except, also);
     },
 
     ages: (seqs) =>

@@ -25,6 +25,7 @@ import {
   ID_RETENTION_MS,
   MESSAGES_MAX,
   PARKED_OFFSET,
+  REQUEST_SEARCH,
   SHOWN_MAX,
   SLOTS,
   type Changes,
@@ -513,6 +514,13 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
 
     // A file has no replica, so it always has the writes in `after`.
     messages: async (of) => messagesWhere(`seq > 0 AND ${SELECTED}`, ...valuesOf(of)),
+
+    async requested(of) {
+      const { mark, messages, bytes } = REQUEST_SEARCH;
+      const sql = `SELECT ${text('path')} FROM mesh_mail WHERE seq > max(0, (SELECT max(seq) FROM mesh_mail) - ${messages})
+        AND octet_length(event) <= ${bytes} AND instr(event, '${mark}') AND ${SELECTED} ORDER BY seq DESC LIMIT ${BATCH_MAX}`;
+      return prepared(sql).all(...valuesOf(of)) as { path: string }[];
+    },
 
     ages: async (seqs) =>
       all(
