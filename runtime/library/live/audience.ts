@@ -6,6 +6,7 @@ import type { Tree } from '../../../supervisor/index.ts';
 import { liveError } from './errors.ts';
 import type { Frame } from './live.types.ts';
 import { changeAlike, diff, reusing } from './patch.ts';
+import type { PolledStates } from './polled-states.ts';
 import { authorOf, hasCollection, isAllowed, notAllowed, viewFor, type Viewing } from './view.ts';
 
 /** Commits that follow each other more closely than this are shown together. */
@@ -22,10 +23,18 @@ const HEARTBEAT = encoder.encode(':\n\n');
 type Shown = { readonly change: number; readonly state: object; readonly view: unknown };
 
 const stateOf = ({ state, view }: Shown): object => ({ ...state, context: view });
+const digestOf = (json: string): string => hash('sha256', json, 'hex').slice(0, 32);
+
+/** Returns a frame's field `changes` or `state`. Both arguments are JSON. */
+function shorterUpdate(before: string | undefined, after: string): string {
+  const changes = before && JSON.stringify(diff(JSON.parse(before), JSON.parse(after), true));
+  return changes && changes.length < after.length ? `"changes":${changes}` : `"state":${after}`;
+}
 
 interface Host extends Viewing {
   readonly recheckMs: number;
   readonly version: string | undefined;
+  readonly polledStates: PolledStates;
   /** Counts a user as present until the result is called. */
   enter(user: unknown, pollMs?: number): (() => void) | undefined;
   /** Resolves after the first call of `setSuspended`, or when the journal has failed. */
@@ -84,7 +93,7 @@ export class Audience {
     this.#heartbeat = setInterval(() => this.#beat(), this.#heartbeatMs).unref();
   }
 
-  /** Returns one server-sent event with this user's whole view, unless the client already has it. */
+  /** Returns one server-sent event with this user's view, or its changes if the client's state is known. */
   async poll(user: unknown, { everyMs, rev, seen }: Poll): Promise<string> {
     this.#lingersUntilMs = performance.now() + LINGER_MS;
     if (this.#rev < rev || seen === '0') await this.#read();
@@ -95,21 +104,29 @@ export class Audience {
     });
     if (!this.#end) this.#host.enter(user, everyMs)?.();
 
-    const digest = hash('sha256', state, 'base64url').slice(0, 22);
+    const digest = digestOf(state);
+    const body =
+      digest === seen
+        ? '"changes":[]'
+        : shorterUpdate(this.#host.polledStates.get(user, seen), state);
+    this.#host.polledStates.add(user, digest, state);
+
     const author = authorOf(user);
     const head = JSON.stringify({ rev: this.#rev, author, digest, isLast: this.#end && true });
-    return `data: ${head.slice(0, -1)},${digest === seen ? '"changes":[]' : `"state":${state}`}}\n\n`;
+    return `data: ${head.slice(0, -1)},${body}}\n\n`;
   }
 
-  /** Returns a stream of server-sent events, which starts with this user's whole view. */
+  /** Returns a stream of server-sent events. It starts with this user's view, unless the client has it. */
   async join(user: unknown, { signal, headers }: Request): Promise<ReadableStream<Uint8Array>> {
     // The random part keeps the clients that connected together from reconnecting together.
     const lifeMs = (this.#host.recheckMs - this.#heartbeatMs) * (1 - Math.random() / 5);
     const endsMs = performance.now() + lifeMs;
+    const hints = headers.get('content-language') ?? '';
+    const seen = /x-seen-(\w+)/.exec(hints)?.[1];
     const watcher: Watcher = {
       user,
       endsMs,
-      maySplice: headers.has('mesh-splice'),
+      maySplice: hints.includes('x-splice'),
       stream: undefined,
       sent: undefined,
       hasUnread: false,
@@ -120,7 +137,7 @@ export class Audience {
     try {
       // A client that reconnects may have seen a commit that this process has not polled yet.
       await this.#read();
-      const first = this.#orRefuse(() => this.#frameFor(watcher));
+      const first = this.#orRefuse(() => this.#frameFor(watcher, seen));
       if (!this.#end) watcher.leave = this.#host.enter(user);
 
       signal.addEventListener('abort', () => this.#dismiss(watcher));
@@ -244,8 +261,8 @@ export class Audience {
     this.#dismiss(watcher);
   }
 
-  /** Returns undefined if the user is not allowed. */
-  #frameFor(watcher: Watcher): Uint8Array | undefined {
+  /** Returns undefined if the user is not allowed. `seen` is the digest of a returning client's state. */
+  #frameFor(watcher: Watcher, seen?: string): Uint8Array | undefined {
     const from = watcher.sent;
     const to = (watcher.sent = this.#shownTo(watcher.user));
     if (!to) return undefined;
@@ -257,10 +274,18 @@ export class Audience {
       from && from.change === last?.from.change && to.change === last.to.change && !isLast;
     if (isSameStep && changeAlike(last.from.view, last.to.view, from.view, to.view))
       return last.bytes;
+
     const rev = this.#rev;
+    const state = stateOf(to);
+    const isKnown = seen !== undefined && seen === digestOf(JSON.stringify(state));
     const frame: Frame = from
-      ? { rev, changes: diff(stateOf(from), stateOf(to), watcher.maySplice), isLast }
-      : { rev, author: authorOf(watcher.user), state: stateOf(to), isLast };
+      ? { rev, changes: diff(stateOf(from), state, watcher.maySplice), isLast }
+      : {
+          rev,
+          author: authorOf(watcher.user),
+          ...(isKnown ? { digest: seen, changes: [] } : { state }),
+          isLast,
+        };
     // `node:http` would wrap any other array in a Buffer for each client.
     const bytes = Buffer.from(encoder.encode(`data: ${this.#toJson(frame)}\n\n`).buffer);
     if (from) this.#lastFrames.set(watcher.maySplice, { from, to, bytes });

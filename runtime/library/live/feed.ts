@@ -1,7 +1,7 @@
 /** Keeps one ref up to date. A poll is a stream that ends after its first frame. */
 import type { Frame, Refusal } from './live.types.ts';
-import { apply, copyForPage, reusing } from './patch.ts';
-import { budgetFor, isCrossOrigin, isHidden, type Follower } from './stream-budget.ts';
+import { LARGE_STATE_CHARS, apply, copyForPage, reusing } from './patch.ts';
+import { budgetFor, isHidden, type Follower } from './stream-budget.ts';
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
@@ -37,6 +37,14 @@ export function refusalFrom(response: Response, body: Partial<Refusal> | null): 
   return { status, message: typeof body?.message === 'string' ? body.message : fallback };
 }
 
+/** Equals the server's digest of the same JSON. */
+async function digestOf(json: string): Promise<string> {
+  const hash = await crypto.subtle.digest('SHA-256', new TextEncoder().encode(json));
+  return Array.from(new Uint8Array(hash, 0, 16), (byte) => byte.toString(16).padStart(2, '0')).join(
+    '',
+  );
+}
+
 interface Listener {
   onState(state: unknown, frame: Frame): void;
   /** Without a refusal, the server cannot be reached. */
@@ -63,7 +71,7 @@ export class Feed implements Follower {
   #failures = 0;
   #isRunning = false;
   #state: unknown;
-  /** The digest of `#state`, if it came from a poll. */
+  /** The digest of `#state`, if the last frame had one. */
   #digest = '';
   /** The newest revision that is known to exist. */
   #rev = 0;
@@ -149,8 +157,17 @@ export class Feed implements Follower {
     // Parameters of `Accept` leave the URL as it is, and need no CORS preflight.
     const poll = pollMs ? `;poll=${pollMs};rev=${this.#rev};seen=${this.#digest || 0}` : '';
     const headers: Record<string, string> = { accept: EVENT_STREAM + poll };
-    // Middleware may recognize a stream by its exact `Accept`, and another origin may refuse a new header.
-    if (!isCrossOrigin(this.#url)) headers['mesh-splice'] = '1';
+    if (!pollMs) {
+      const json = JSON.stringify(this.#state ?? null);
+      // `subtle` is missing on pages that are not served over HTTPS.
+      const mayResume =
+        json.length >= LARGE_STATE_CHARS && globalThis.crypto?.subtle?.digest !== undefined;
+      // Middleware may recognize a stream by its exact `Accept`, and another origin may refuse a new
+      // header. CORS always allows this one, which has no other meaning without a body.
+      headers['content-language'] = mayResume
+        ? `x-splice, x-seen-${await digestOf(json)}`
+        : 'x-splice';
+    }
 
     const priority = pollMs > POLL_MS ? 'low' : 'auto';
     const init = { headers, cache: 'no-store', priority, signal };

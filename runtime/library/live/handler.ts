@@ -7,6 +7,7 @@ import { processLogger } from '../../system/process-logger.ts';
 import { Audience, type Poll } from './audience.ts';
 import { liveError, type LIVE_ERRORS } from './errors.ts';
 import type * as Live from './live.types.ts';
+import { PolledStates } from './polled-states.ts';
 import { postedEvent } from './posted-event.ts';
 import { Presence } from './presence.ts';
 import { watchSuspensions } from './suspensions.ts';
@@ -37,9 +38,11 @@ const presences = new WeakMap<TreeParts, Map<string, Presence>>();
 export function createHandler(tree: Tree, supervisor: string, options: Options) {
   const parts = treeParts.get(tree.cluster as Cluster) as TreeParts;
   const { store, toStored, logger } = parts;
-  const presence = presenceFor(tree, parts, supervisor, options);
+  const { graceMs } = Object(options.presence) as { graceMs?: number };
+  const presence = options.presence ? presenceFor(tree, parts, supervisor, graceMs) : undefined;
   const { view, allow, version, recheckMs = presence ? PRESENCE_RECHECK_MS : RECHECK_MS } = options;
   const audiences = new Map<string, Audience>();
+  const polledStates = new PolledStates();
   const watchSuspension = watchSuspensions(parts, audiences);
   const prefixes = new Set<string>();
   let hasViewFailed = false;
@@ -76,7 +79,8 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
         allow,
         version,
         recheckMs,
-        enter: (visitor, pollMs) => presence?.enter(key, visitor, pollMs),
+        polledStates,
+        enter: (visitor, pollMs) => presence?.enter(key, visitor, pollMs, graceMs),
         watchSuspension: () => watchSuspension(path),
         onViewError: (error) => onViewError(path, error),
         onCollectionLost,
@@ -172,9 +176,7 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
   return { handle, handleByUrl };
 }
 
-function presenceFor(tree: Tree, parts: TreeParts, supervisor: string, { presence }: Options) {
-  if (!presence) return undefined;
-  const graceMs = presence === true ? undefined : presence.graceMs;
+function presenceFor(tree: Tree, parts: TreeParts, supervisor: string, graceMs?: number) {
   const all = presences.get(parts) ?? new Map<string, Presence>();
   if (!all.has(supervisor)) all.set(supervisor, new Presence(tree, parts, supervisor, graceMs));
   presences.set(parts, all);

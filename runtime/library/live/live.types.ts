@@ -78,7 +78,7 @@ export interface Frame {
   readonly changes?: readonly Change[];
   /** Set if the actor has finished, so that the client does not reconnect. */
   readonly isLast?: true | undefined;
-  /** Only in the answer to a poll. If the next poll names it and nothing has changed, `state` is left out. */
+  /** Identifies the state of a poll or a resumed stream. A request that names it may get only `changes`. */
   readonly digest?: string;
 }
 

@@ -8,6 +8,8 @@ export type Change = readonly [path: readonly Key[], how: '=' | '+' | '~' | '-',
 
 type Splice = readonly [at: number, deleted: number, inserted: unknown];
 
+/** A smaller state costs less to send again than to keep track of. */
+export const LARGE_STATE_CHARS = 4096;
 /** A shorter string is sent whole, and a shorter array is compared by index. */
 const SPLICED_MIN = 8;
 /** How many inserted or deleted items are recognized between two other changes. */

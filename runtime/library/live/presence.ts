@@ -9,6 +9,7 @@ import { fromPlainJson, toPlainJson } from '../../../supervisor/durable/plain-js
 import type { Tree } from '../../../supervisor/index.ts';
 import type { PresenceRow } from '../../../supervisor/keyed/presence-store.ts';
 import type { TreeParts } from '../storage/keyed/tree-parts.ts';
+import { idOf } from './view.ts';
 
 /** Long enough for a reload. The users of a process that has ended get twice as long to reconnect. */
 const GRACE_MS = 5000;
@@ -74,11 +75,9 @@ export class Presence {
   }
 
   /** Counts a connection until the result is called. `pollMs` is the time until a polling client returns. */
-  enter(key: string, user: unknown, pollMs = 0): () => void {
+  enter(key: string, user: unknown, pollMs = 0, graceMs = this.#graceMs): () => void {
     const text = toPlainJson(`${this.#supervisor}/${key}`, { user });
-    const { id: userId } = user as { id?: unknown };
-    const identity = typeof userId === 'string' || typeof userId === 'number' ? userId : text;
-    const id = hash('sha256', `${key}/${identity}`, 'base64url');
+    const id = hash('sha256', `${key}/${idOf(user) ?? text}`, 'base64url');
 
     const visitor = this.#visitors.get(id) ?? { key, user: text, connections: 0, untilMs: 0 };
     this.#visitors.set(id, visitor);
@@ -89,7 +88,7 @@ export class Presence {
       // A proxy spreads the polls over all processes, and those in between should cause no write.
       const polledMs = Math.min(pollMs * (4 * this.#processCount - 2), POLLED_MS_MAX);
       visitor.connections--;
-      visitor.untilMs = Math.max(visitor.untilMs, performance.now() + polledMs + this.#graceMs);
+      visitor.untilMs = Math.max(visitor.untilMs, performance.now() + polledMs + graceMs);
     };
   }
 

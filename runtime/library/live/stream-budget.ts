@@ -38,9 +38,6 @@ const budgets = new Map<string, StreamBudget>();
 const originIn = (url: string): string =>
   /^(https?:)?\/\/[^/?#]+/i.exec(url)?.[0] ?? page.location?.origin ?? '';
 
-export const isCrossOrigin = (url: string): boolean =>
-  !!page.location && originIn(url) !== page.location.origin;
-
 export const reportStall = (url: string): void => budgets.get(originIn(url))?.stalled();
 
 export function budgetFor(url: string): StreamBudget {

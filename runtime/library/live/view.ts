@@ -18,12 +18,18 @@ export const viewFor = ({ view }: Viewing, context: unknown, user: unknown): unk
   context === undefined ? undefined : synchronous('view', view(context, user));
 
 /** The fields by which common session libraries identify a user, the most stable first. */
-const ID_FIELDS = ['id', 'sub', 'userId', 'uid', '_id', 'username', 'email', 'name'];
+const ID_FIELDS = ['id', 'sub', 'userId', 'uid', '_id'];
+/** Two users may share these, so they can show only that users differ. */
+const NAME_FIELDS = ['username', 'email', 'name'];
 
-/** Undefined for an object without any of them, whose other fields may change within one session. */
+const isId = (value: unknown) => typeof value === 'string' || typeof value === 'number';
+
+export const idOf = (user: unknown, fields = ID_FIELDS): string | number | undefined =>
+  fields.map((field) => (user as Record<string, unknown>)[field]).find(isId);
+
+/** Undefined for an object without an ID or a name, whose other fields may change within one session. */
 export function authorOf(user: unknown): string | undefined {
-  const candidates = [user, ...ID_FIELDS.map((field) => (user as Record<string, unknown>)[field])];
-  const id = candidates.find((value) => typeof value === 'string' || typeof value === 'number');
+  const id = isId(user) ? user : (idOf(user) ?? idOf(user, NAME_FIELDS));
   if (id === undefined) return undefined;
   return hash('sha256', `author/${id}`, 'base64url').slice(0, 22);
 }

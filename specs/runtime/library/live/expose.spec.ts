@@ -3,6 +3,7 @@ import { createServer } from 'node:http';
 import { getRequestListener } from '@hono/node-server';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { expose, keyed } from '../../../../runtime/actors.ts';
+import { connect } from '../../../../runtime/library/live/client.ts';
 import { ROOM_OPTIONS, listMachine, startRooms } from '../../../support/keyed/rooms.ts';
 import { until } from '../../../support/until.ts';
 
@@ -315,6 +316,47 @@ it('answers a poll without a query, and without the state that the client has', 
   await rooms.post(1, add(1));
   expect((await poll('ann', digest)).state.context.list).toHaveLength(1);
   expect(read).not.toHaveBeenCalled();
+});
+
+describe('a large view', () => {
+  const view = ({ list }, user) => ({ text: 'é'.repeat(5000), count: list.length, user });
+
+  it('is polled as changes, but only by the user who has it', async () => {
+    await using rooms = await startRooms({ view });
+    const poll = async (user, seen) => {
+      const headers = { accept: `text/event-stream;poll=600;rev=0;seen=${seen}` };
+      return frameOf((await rooms.request(`/1?user=${user}`, { headers })).body.getReader());
+    };
+    const { digest } = await poll('ann', 0);
+    await rooms.post(1, add(1));
+
+    expect((await poll('ann', digest)).changes).toEqual([[['context', 'count'], '=', 1]]);
+    expect((await poll('bob', digest)).state.context.user).toBe('bob');
+  });
+
+  it('is sent to a new stream only if the client has another', async () => {
+    await using rooms = await startRooms({ view });
+    const firstFrames = [];
+    let user = 'ann';
+    const fetch = async (_, init) => {
+      const response = await rooms.request(`/1?user=${user}`, init);
+      firstFrames.push(await frameOf(response.clone().body.getReader()));
+      return response;
+    };
+    const ref = connect('http://localhost/1', { fetch });
+    const { unsubscribe } = ref.subscribe(() => {});
+
+    for (const count of [1, 2]) {
+      await until(() => firstFrames.length === count);
+      await rooms.post(1, add(count));
+      await until(() => ref.getSnapshot().context?.count === count);
+      if (count === 2) user = 'bob';
+      ref.reconnect();
+    }
+    await until(() => ref.getSnapshot().context.user === 'bob');
+    unsubscribe();
+    expect(firstFrames.map((frame) => 'state' in frame)).toEqual([true, false, true]);
+  });
 });
 
 it('logs the cause of every 5xx', async () => {

@@ -225,10 +225,8 @@ describe('a refusal', () => {
 });
 
 describe('the request for a stream', () => {
-  it.each([
-    ['http://feed.test', { accept: 'text/event-stream', 'mesh-splice': '1' }],
-    ['http://other.test', { accept: 'text/event-stream' }],
-  ])('from a page of %s has the headers %j', async (origin, headers) => {
+  it.each(['http://feed.test', 'http://other.test'])('from %s asks for splices', async (origin) => {
+    const headers = { accept: 'text/event-stream', 'content-language': 'x-splice' };
     vi.stubGlobal('location', { origin });
     const server = quietServer();
     server.get = vi.fn();

@@ -8,7 +8,10 @@ import { eventually, until } from '../../../support/until.ts';
 
 const note = (sign) => ({
   actions: assign({
-    list: ({ context, event: { user } }) => [...context.list, sign + (user.id ?? user)],
+    list: ({ context, event: { user } }) => [
+      ...context.list,
+      sign + (typeof user === 'string' ? user : Object.values(user)[0]),
+    ],
   }),
 });
 const logic = createMachine({
@@ -60,6 +63,30 @@ describe('presence', () => {
     await second.cancel();
     await rooms.untilNoted('+ann +bob -bob -ann');
     await rooms.untilEmpty();
+  });
+
+  it('recognizes a user with a new token, and tells apart two users with one name', async () => {
+    await using rooms = await start();
+    const first = await rooms.open({ sub: 'ann', exp: 1 });
+    await rooms.open({ sub: 'ann', exp: 2 });
+    await rooms.untilNoted('+ann');
+
+    await first.cancel();
+    for (const seat of [1, 2]) await rooms.open({ name: 'bob', seat });
+    await rooms.untilNoted('+ann +bob +bob');
+  });
+
+  it("uses a second handler's own grace period", async () => {
+    await using rooms = await start();
+    const handler = expose(rooms.tree, 'room', { ...ROOM_OPTIONS, presence: { graceMs: 600_000 } });
+    const ann = await rooms.open('ann', { handler });
+    await rooms.untilNoted('+ann');
+    const bob = await rooms.open('bob');
+    await rooms.untilNoted('+ann +bob');
+
+    await ann.cancel();
+    await bob.cancel();
+    await rooms.untilNoted('+ann +bob -bob');
   });
 
   it('writes nothing for a reload or an idle connection', async () => {
