@@ -155,6 +155,9 @@ function refusedByClone(value: object, at: string): string | undefined {
     structuredClone(value);
     return undefined;
   } catch (cause) {
-    return `${at === '' ? 'the value' : at} cannot be cloned (${String(cause)})`;
+    const name = at === '' ? 'the value' : at;
+    return 'getSnapshot' in value
+      ? `${name} is an actor ref, so send its path for \`system.get\``
+      : `${name} cannot be cloned (${String(cause)})`;
   }
 }

@@ -18,6 +18,7 @@ import {
 } from '../../../supervisor/index.ts';
 import type { RootedTree } from '../../../supervisor/tree.ts';
 import { openJournal } from '../storage/journal/journal.sqlite.ts';
+import { createThreads } from '../threads/threads.node.ts';
 import { VirtualClock, settle } from './virtual-clock.ts';
 
 /** The extra methods of a test tree. */
@@ -68,7 +69,14 @@ export async function startTestTree<const Spec extends TreeSpec>(
   // A child that is added later may be durable too.
   const needsJournal = !options.journal && (isDurable(root) || !hasKeyed(root));
   const own = needsJournal && { journal: openJournal({ path: ':memory:', clock }) };
-  const all = { warnsOfDeadLetters: true, random, ...options, ...own, clock };
+  const all = {
+    warnsOfDeadLetters: true,
+    random,
+    threads: createThreads(),
+    ...options,
+    ...own,
+    clock,
+  };
   const tree = hasKeyed(root)
     ? await (await import('../storage/keyed/keyed-tree.ts')).openKeyedTree(root, all)
     : createTree(root, all);

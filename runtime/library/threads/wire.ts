@@ -84,25 +84,43 @@ export function crashSiteOf(path: string, stack = ''): Omit<CrashSite, 'path'> |
 }
 
 /**
- * A serialized error: JSON for a coded error, name, message and stack for any other `Error`, and
- * text for the rest.
+ * A serialized error: JSON for a coded error, name, message, stack and simple fields for any
+ * other `Error`, and text for the rest.
  */
 type WireError =
   | { readonly coded: ErrorJson; readonly stack: string | undefined }
-  | { readonly name: string; readonly message: string; readonly stack: string | undefined }
+  | {
+      readonly name: string;
+      readonly message: string;
+      readonly stack: string | undefined;
+      readonly fields: object;
+    }
   | { readonly text: string };
+
+/** Fields such as `code` and `status`. An object might not be clonable. */
+const simpleFieldsOf = (error: Error): object =>
+  Object.fromEntries(
+    Object.entries(error).filter(([, value]) =>
+      ['string', 'number', 'boolean'].includes(typeof value),
+    ),
+  );
 
 export function packError(thrown: unknown): WireError {
   if (thrown instanceof CodedError) return { coded: thrown.toJSON(), stack: thrown.stack };
   if (thrown instanceof Error)
-    return { name: thrown.name, message: thrown.message, stack: thrown.stack };
+    return {
+      name: thrown.name,
+      message: thrown.message,
+      stack: thrown.stack,
+      fields: simpleFieldsOf(thrown),
+    };
   return { text: errorMessage(thrown) };
 }
 
 export function unpackError(wire: WireError): unknown {
   if ('text' in wire) return wire.text;
   const error = 'coded' in wire ? CodedError.fromJSON(wire.coded) : new Error(wire.message);
-  if ('name' in wire) error.name = wire.name;
+  if ('name' in wire) Object.assign(error, wire.fields, { name: wire.name });
   if (wire.stack !== undefined) error.stack = wire.stack;
   return error;
 }

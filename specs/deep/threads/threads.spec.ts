@@ -1,6 +1,7 @@
 /** Children in real threads: what they share with all others, and what only a thread can do. */
 import { describe, expect, it } from 'vitest';
-import { setup, type Snapshot } from 'xstate';
+import { setup, toPromise, type Snapshot } from 'xstate';
+import { startTestTree } from '../../../runtime/library/testing/test-tree.ts';
 import { createThreads } from '../../../runtime/library/threads/threads.node.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import {
@@ -29,6 +30,18 @@ describe('a child in a thread', () => {
     };
     expect([snapshot.matches('up'), snapshot.matches('finished')]).toEqual([true, false]);
     expect([snapshot.hasTag('open'), snapshot.hasTag('closed')]).toEqual([true, false]);
+  });
+
+  it('runs in a test tree', async () => {
+    await using tree = await startTestTree({ id: 'r', children: [placed()] });
+    expect(tree.describe().children[0]).toMatchObject({ path: 'r/a', state: 'up' });
+  });
+
+  it('fails with an error that keeps its simple fields', async () => {
+    await using world = await World.of([]);
+    const job = placed({ restart: 'temporary' }, { export: 'refusingPromise' });
+    await world.tree.startChild('r', job);
+    await expect(toPromise(world.tree.actor('r/a'))).rejects.toMatchObject({ status: 422 });
   });
 
   it('takes input that is computed at its start, and returns its output when it finishes', async () => {
@@ -255,6 +268,7 @@ describe('invalid use of threads', () => {
     expect(send(() => 1)).toThrow(refused(/\bby .*function/));
     expect(send({ deep: [Promise.resolve()] })).toThrow(refused(/\bby\.deep\.0 /));
     expect(send(new Map([[1, () => 1]]))).toThrow(refused(/\bby .*clone/));
+    expect(send(world.tree.actor('r/a'))).toThrow(refused(/\bby is an actor ref/));
     expect(send(new Map([[1, new Date(0)]]))()).toBe(true);
   });
 

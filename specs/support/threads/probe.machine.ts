@@ -101,6 +101,10 @@ export const plainMachine = setup({}).createMachine({
 
 export const doublePromise = fromPromise<number, number>(({ input }) => Promise.resolve(input * 2));
 
+export const refusingPromise = fromPromise(() =>
+  Promise.reject(Object.assign(new Error('Refused.'), { status: 422, retry() {} })),
+);
+
 export const notLogic = 42;
 
 export const endlessMachine = createMachine({ on: { spin: { actions: raise({ type: 'spin' }) } } });
