@@ -137,6 +137,9 @@ export function markUnsettled(cell: Cell, durability: CellDurability): void {
   cells.add(cell);
 }
 
+export const isOutsideEventNext = ({ owner, oldest, actor }: Cell): boolean =>
+  owner !== undefined && oldest !== undefined && !isOwn(oldest.source, actor);
+
 /**
  * Lets an actor's machines finish their exchange, as in XState. Otherwise a backlog would have
  * another result than the same events one by one. Timers keep their place, and an endless exchange
@@ -152,7 +155,7 @@ export function settleBeforeOutsideEvent(
   for (const cell of cells) {
     cells.delete(cell);
     while (count < SLICE_EVENTS_MAX && isRunning(cell)) {
-      const entry = cell.remove(
+      const entry = cell.removeNext(
         ({ source, timer }) =>
           source !== undefined && timer === undefined && isOwn(source, top.actor),
       );

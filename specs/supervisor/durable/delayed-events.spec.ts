@@ -1,0 +1,76 @@
+import { expect, it } from 'vitest';
+import { assign, cancel, createMachine, raise, sendParent, sendTo } from 'xstate';
+import { afterCrash, contextOf, durable, program } from '../../support/durable-world.ts';
+import { MemoryJournal } from '../../support/memory-journal.ts';
+
+const DELAY_MS = 1_000;
+
+it('drops a delayed event whose child machine was replaced, also after a restart', async () => {
+  const review = createMachine({ on: { expire: { actions: sendParent({ type: 'expired' }) } } });
+  const claim = createMachine({
+    context: { expired: 0 },
+    initial: 'open',
+    on: {
+      limit: { actions: sendTo('review', { type: 'expire' }, { delay: DELAY_MS }) },
+      expired: { actions: assign({ expired: ({ context }) => context.expired + 1 }) },
+      reopen: '.open',
+    },
+    states: { open: { invoke: { id: 'review', src: review } } },
+  });
+  const journal = new MemoryJournal();
+  await using first = await program(journal, [durable(claim)]);
+  for (const type of ['limit', 'reopen', 'limit']) await first.notify('a', type);
+
+  await using next = await program(afterCrash(journal), [durable(claim)]);
+  await next.clock.advance(DELAY_MS);
+  expect(contextOf(next)).toEqual({ expired: 1 });
+});
+
+it('delivers a delayed reply to the `self` of a sibling once, with or without a restart', async () => {
+  const peer = createMachine({
+    context: { replies: 0 },
+    on: {
+      begin: {
+        actions: sendTo(
+          ({ system }) => system.get('root/b'),
+          ({ self }) => ({ type: 'request', from: self }),
+        ),
+      },
+      request: {
+        actions: sendTo(({ event }) => event['from'], { type: 'reply' }, { delay: DELAY_MS }),
+      },
+      reply: { actions: assign({ replies: ({ context }) => context.replies + 1 }) },
+    },
+  });
+  const peers = [durable(peer), durable(peer, 'snapshot', { id: 'b' })];
+  const journal = new MemoryJournal();
+  await using first = await program(journal, peers);
+  await first.notify('a', 'begin');
+  await first.clock.advance(DELAY_MS);
+  expect(contextOf(first)).toEqual({ replies: 1 });
+
+  await first.notify('a', 'begin');
+  await using next = await program(afterCrash(journal), peers);
+  await next.clock.advance(DELAY_MS);
+  expect(contextOf(next)).toEqual({ replies: 2 });
+});
+
+it('warns once if a timer takes the id of a pending one', async () => {
+  const options = { id: 'reminder', delay: DELAY_MS };
+  const logic = createMachine({
+    on: {
+      remind: { actions: raise({ type: 'remind' }, options) },
+      postpone: { actions: [cancel('reminder'), raise({ type: 'remind' }, options)] },
+    },
+  });
+  const warnings: string[] = [];
+  await using world = await program(new MemoryJournal(), [durable(logic)], {
+    logger: ({ level, message }) => void (level === 'warn' && warnings.push(message)),
+  });
+  for (const type of ['remind', 'postpone']) await world.notify('a', type);
+  await world.clock.advance(2 * DELAY_MS);
+  expect(warnings).toEqual([]);
+
+  for (const type of ['remind', 'remind']) await world.notify('a', type);
+  expect(warnings).toEqual([expect.stringMatching(/root\/a .*"reminder"/)]);
+});
