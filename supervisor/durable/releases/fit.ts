@@ -26,8 +26,8 @@ import {
   type Wait,
 } from './chart.ts';
 import { INIT, needsEvent } from './eventless.ts';
-import { newFields, type Fields } from './new-fields.ts';
-import { releaseOf } from './release.ts';
+import { newFields, withFixedNames, type Fields } from './new-fields.ts';
+import { matchesSources, releaseOf } from './release.ts';
 import { entryOf, renamedOf, type Renamed } from './renamed.ts';
 import { isMachine } from '../../xstate/shape.ts';
 
@@ -100,6 +100,8 @@ interface OldWait {
 /** The results collected from all machines in one record. */
 interface Result extends FitOptions {
   readonly stored: DurableRecord;
+  /** Only the library has changed, as far as the record shows for all of its machines. */
+  readonly isSameFamily: boolean;
   readonly changes: FitChange[];
   /** The waits that are running or completed. All others start. */
   readonly waits: Set<string>;
@@ -146,6 +148,7 @@ export function fit(
   const result: Result = {
     ...options,
     stored,
+    isSameFamily: options.isUpgrade === true && matchesSources(machine, stored.release),
     changes: [],
     waits: new Set(),
     deadlines: new Map(),
@@ -541,7 +544,8 @@ class MachineFit {
 
   /** Returns the initial values for new context fields. */
   #defaults(): object {
-    const { isUpgrade, stored } = this.#result;
+    const { isUpgrade, isSameFamily, stored } = this.#result;
+    if (isSameFamily) return {};
     // Every fingerprint covers the context fields of the top machine.
     if (isUpgrade && stored.release !== undefined && this.#target.to.length === 0) return {};
 
@@ -595,7 +599,8 @@ class MachineFit {
 
     try {
       // Do not spawn actors just to read the defaults.
-      return context({ input: input(), self: this.#self, spawn: () => UNSPAWNED }) as Fields;
+      const args = { input: input(), self: this.#self, spawn: () => UNSPAWNED };
+      return withFixedNames(() => context(args) as Fields, this.#target.saved.context);
     } catch {
       // The context needs more than this input.
       return undefined;

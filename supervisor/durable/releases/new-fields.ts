@@ -30,10 +30,13 @@ export function newFields(initialize: Initialize, stored: object): NewFields | u
   const initial = initialize(undefined) ?? withLeastInput(initialize, readKeys);
   if (!initial) return undefined;
 
+  // A context often repeats its input, so the stored one tends to take the original branch.
+  const foreign = ofOtherBranch(initial, stored, [low, high, initialize(copyOf(stored))]);
+
   const values: Record<string, unknown> = {};
   const unknown: string[] = [];
   for (const [name, value] of Object.entries(initial)) {
-    if (name in stored || value === undefined) continue;
+    if (name in stored || value === undefined || foreign.includes(name)) continue;
     const lowText = textOf(low?.[name]);
     const isComputed = lowText !== textOf(high?.[name]) && lowText === textOf(lowAgain?.[name]);
     const needsInput = isComputed && !hasFallback(initialize, name);
@@ -41,6 +44,31 @@ export function newFields(initialize: Initialize, stored: object): NewFields | u
     else values[name] = value;
   }
   return { values, unknown };
+}
+
+/**
+ * Lists the fields that only some inputs give, if the stored context has none of them and has other
+ * fields instead. They are not new: the real input took another branch.
+ */
+function ofOtherBranch(
+  initial: Fields,
+  stored: object,
+  variants: readonly (Fields | undefined)[],
+): string[] {
+  if (Object.keys(stored).every((name) => name in initial)) return [];
+  return variants.flatMap((variant) => {
+    const lacking = Object.keys(initial).filter((name) => variant && !(name in variant));
+    return lacking.some((name) => name in stored) ? [] : lacking;
+  });
+}
+
+/** Computes a context without the new names that differ from call to call, such as random IDs. */
+export function withFixedNames(initialize: () => Fields, stored: object = {}): Fields {
+  const fields = initialize();
+  if (Object.keys(fields).every((name) => name in stored)) return fields;
+
+  const again = initialize();
+  return Object.fromEntries(Object.entries(fields).filter(([name]) => name in again));
 }
 
 /** Whether a field replaces a missing input, as `(input.seconds ?? 30) * 1000` does. */
@@ -53,6 +81,8 @@ function hasFallback(initialize: Initialize, name: string): boolean {
 
 const RETURNS_LITERAL = /=>\s*\(\s*\{|\breturn\s*\{/;
 const SPREADS_DEFAULTS = /\.\.\.(?!input\b)/;
+/** A date or time in a name would make a restart look like a release. */
+const DATED = /(?<![a-z\d])\d{4}|\d{8}/i;
 
 /**
  * Lists the fields of a context function that gets some from elsewhere, such as a helper or
@@ -65,8 +95,9 @@ export function indirectFields(context: unknown): string[] {
 
   for (const input of [{}, standIn(LOW)])
     try {
-      const fields = context({ input, self: standIn(LOW), spawn: standIn(LOW) }) as Fields;
-      return Object.keys(fields);
+      const args = { input, self: standIn(LOW), spawn: standIn(LOW) };
+      const fields = withFixedNames(() => context(args) as Fields);
+      return Object.keys(fields).filter((name) => !DATED.test(name));
     } catch {
       // The function needs more than this input.
     }
@@ -99,6 +130,16 @@ function standIn(number: number | undefined, isAbsent?: (key: PropertyKey) => bo
 
   const part: unknown = new Proxy(() => part, { get: (_, key) => read(key) });
   return new Proxy(() => part, { get: (_, key) => (isAbsent?.(key) ? undefined : read(key)) });
+}
+
+/** A context function may change its input. */
+function copyOf(stored: object): object {
+  try {
+    return structuredClone(stored);
+  } catch {
+    // `migrate` has added something that is not data.
+    return {};
+  }
 }
 
 const NOT_DATA = '(mesh.notData)';

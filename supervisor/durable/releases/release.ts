@@ -106,6 +106,14 @@ const earlierReleases = new WeakMap<object, readonly string[]>();
  * it lacked the `indirectFields`.
  */
 export function matchesEarlierFormat(machine: AnyStateMachine, stored?: string): boolean {
+  return stored === undefined || earlierReleasesOf(machine).includes(stored);
+}
+
+/** Whether this is the fingerprint of 0.4.0, which also covers the contexts of child machines. */
+export const matchesSources = (machine: AnyStateMachine, stored?: string): boolean =>
+  stored === earlierReleasesOf(machine)[1];
+
+function earlierReleasesOf(machine: AnyStateMachine): readonly string[] {
   let earlier = earlierReleases.get(machine);
   if (earlier === undefined) {
     const waits = (nodesOf(machine) as unknown as Node[]).map((one) => [one.id, ...namesOf(one)]);
@@ -113,7 +121,7 @@ export function matchesEarlierFormat(machine: AnyStateMachine, stored?: string):
     earlier = outlines.map((outline) => checksum(JSON.stringify(outline)));
     earlierReleases.set(machine, earlier);
   }
-  return stored === undefined || earlier.includes(stored);
+  return earlier;
 }
 
 function fieldsOf(machine: AnyStateMachine): unknown {

@@ -28,9 +28,9 @@ describe.each([
       { kid: machineOf({ context }) },
     );
 
-  async function contextAfter(context) {
+  async function contextAfter(context, old = ({ input }) => ({ codec: input.profile.codec })) {
     await using app = releases('keyed');
-    await app.start(parentOf(({ input }) => ({ codec: input.profile.codec })));
+    await app.start(parentOf(old));
     app.tree.send(ACTOR, { type: 'go', ...given });
     await app.tree.advance(0);
 
@@ -47,6 +47,16 @@ describe.each([
       note: input.note,
     }));
     expect(context).toEqual({ codec: 'av1', warnings: [], id: expect.any(String), priority: 5 });
+  });
+
+  it.each([
+    ({ input }) => (input.size ? { limit: input.size } : { isUnlimited: true }),
+    ({ input }) => (input.job === 'cat' ? { job: 'cat', lives: 9 } : { area: input.size ** 2 }),
+    ({ input }) => ({ ...(input.profile ?? { isLossless: true }) }),
+    ({ input }) => ({ [input.job]: 0 }),
+  ])('comes without the fields that another input would give: %#', async (old) => {
+    const context = await contextAfter((args) => ({ ...old(args), added: 1 }), old);
+    expect(context).toEqual({ ...old({ input: given }), added: 1 });
   });
 
   it.each([
@@ -90,6 +100,18 @@ describe.each([0, 1])('a machine with %i parents', (depth) => {
   it('gets a new field that is computed from the default of an optional input', async () => {
     const context = await contextAfter({}, ({ input }) => ({ ms: (input?.seconds ?? 3) * 1_000 }));
     expect(context).toEqual({ ms: 3_000 });
+  });
+
+  it('does not take a generated name for a new field', async () => {
+    const old = ({ spawn }) => ({ [crypto.randomUUID()]: spawn('meter') });
+    const context = await contextAfter(old, (args) => ({ ...old(args), added: 1 }));
+    expect(Object.keys(context)).toHaveLength(2);
+  });
+
+  it('is unchanged by a restart on another day', async () => {
+    const contextOn = (day) => () => Object.fromEntries([[day, 0]]);
+    const context = await contextAfter(contextOn('2026-05-01'), contextOn('2026-05-02'));
+    expect(context).toEqual({ '2026-05-01': 0 });
   });
 
   it('does not resume without the child that a new field would spawn', async () => {
