@@ -38,6 +38,8 @@ import { namesIn, rowsOf, decodeText, type RowParts } from './rows.ts';
 const ASK_EVERY_MS = 24 * 60 * 60_000;
 /** A member who writes with a former key is corrected at most once in this time. */
 const CORRECT_EVERY_MS = 60 * 60_000;
+/** One member's answer is enough, so few authors need to be remembered. */
+const UNKNOWN_AUTHORS_MAX = 8;
 /** Messages read per batch. */
 const BATCH_MAX = 1_000;
 
@@ -277,12 +279,18 @@ export function followGroups(
   let isWaiting = false;
   // A peer that needs only to join a group confirms its messages, too.
   const invited = { name: '', keys: [] as Uint8Array[], members: [], error: null };
+  // The authors of unreadable messages. A restored peer may learn only later that one is a member.
+  const toAsk = new Set<string>();
   let work = Promise.resolve();
   const sendOnceFor =
     (cause: string | number): SendDirect =>
     (to, text) =>
       api.send({ to, text, id: hash('sha256', `${to} ${cause} ${text}`) });
   const sendOnceIn = (ms: number) => sendOnceFor(Math.floor(parts.clock.now() / ms));
+  const ask = async (sender: string): Promise<void> => {
+    if (await askForKeys(parts, sender, sendOnceIn(ASK_EVERY_MS))) toAsk.delete(sender);
+    else if (toAsk.size < UNKNOWN_AUTHORS_MAX) toAsk.add(sender);
+  };
   const scan = async (): Promise<void> => {
     isWaiting = false;
     if (from === undefined) await findMembers(parts);
@@ -292,8 +300,7 @@ export function followGroups(
       for (const { envelope } of items) {
         if (envelope.header.kind === 'group') {
           if (isReadable(parts, envelope, invited)) await confirm(parts, envelope);
-          else if (!isReadable(parts, envelope))
-            await askForKeys(parts, envelope, sendOnceIn(ASK_EVERY_MS));
+          else if (!isReadable(parts, envelope)) await ask(envelope.header.sender_id);
           await inTurn(parts, () => correctAuthor(parts, envelope, sendOnceIn(CORRECT_EVERY_MS)));
           continue;
         }
@@ -303,10 +310,11 @@ export function followGroups(
         await onDirect(envelope);
       }
       const last = items.at(-1);
-      if (last === undefined) return;
+      if (last === undefined) break;
       from = last.row;
       await store.setMark('groups', from);
     }
+    for (const sender of toAsk) await ask(sender);
   };
   const wake = (): void => {
     if (isWaiting) return;
@@ -400,13 +408,20 @@ async function confirmReadable(parts: RowParts, group: Group): Promise<void> {
 const confirm = ({ store, clock, own: signer }: RowParts, envelope: Envelope): Promise<void> =>
   sendReceipts({ store, clock, signer, meta: metaCodec }, [{ envelope }]);
 
-/** A member used a key that this peer has missed, and the member who made that key may never return. */
-async function askForKeys(parts: RowParts, { header }: Envelope, send: SendDirect): Promise<void> {
+/**
+ * A member used a key that this peer has missed, and the member who made that key may never return.
+ * Returns false if no group lists the sender.
+ */
+async function askForKeys(parts: RowParts, sender: string, send: SendDirect): Promise<boolean> {
   const members = [parts.own.publicKey, parts.own.publicKey];
-  const author = (await currentIds(parts.store))(header.sender_id);
+  const author = (await currentIds(parts.store))(sender);
+  let isMember = false;
   for (const group of groupsIn(parts.paths.groups))
-    if ((await memberKeysOf(parts, group, author)).length > 0)
-      await send(header.sender_id, invitationText({ name: group.name, key: null, members }));
+    if ((await memberKeysOf(parts, group, author)).length > 0) {
+      await send(sender, invitationText({ name: group.name, key: null, members }));
+      isMember = true;
+    }
+  return isMember;
 }
 
 /** A member who writes with a former key may have been restored, and still write to excluded peers. */

@@ -95,6 +95,21 @@ describe('a restored member', { tags: ['slow'] }, () => {
     expect(await heard(bob)).not.toContain('outside');
   });
 
+  it('asks for the key once it recognizes an author who has changed keys', async () => {
+    await using at = await joined();
+    const { ann, bob } = at;
+    const restore = await backUpBob(at);
+    await inSteps(
+      at,
+      () => ann.api.rotateKey(),
+      () => change(ann, 'rotate'),
+      restore,
+      () => say(ann, 'first'),
+      () => ann.api.send({ to: bob.own.peerId, text: 'brings the key change' }),
+    );
+    expect(await heard(bob)).toEqual(['first']);
+  });
+
   it('gets the key after each restore', async () => {
     await using at = await joined();
     const restore = await backUpBob(at);
