@@ -188,18 +188,31 @@ const CHECKS = [
   secretsLostAtLogout,
 ];
 
+const STEPS_FROM_030 = [
+  'If you run keyed actors, upgrade the library in every process. On PostgreSQL, start the app once with the role that owns the schema.',
+  'If you added a viewer with a key from `mesh keygen`, that key can still sign packages. To revoke it: mesh access set NAME --look',
+  'If you use gossip, upgrade all relays and peers.',
+  'If a script sets values with $$MESH_SERVICE_… or {{address:APP}}, check them, because these forms are now escapes.',
+  'If you convert a Compose project again, apply the original project before any copy of it.',
+  'If you use the library in TypeScript, compile your code again, because a few types have changed.',
+];
+
+const STEPS_FROM_040 = [
+  'Run `mesh doctor` after the upgrade. It names volumes that keep no data, and apps to restart.',
+  'If the port of a web app speaks only TLS, check the app, because its health check now fails.',
+  'If you run PHP apps, deploy them again, so that they stop serving dotfiles.',
+  'If you excluded a member from a gossip group, repeat that once the others have upgraded: mesh group rotate GROUP MEMBER',
+  'If a journal relies on sslmode=require to verify PostgreSQL, use sslmode=verify-full.',
+  'If a script sets variables for a new app, such as db, check that no project has an app with that short name, such as blog-db.',
+  'Before you upgrade the library in an app, read "From 0.4.0". Crash loops, `client`, keys with a slash and live pages behave differently.',
+  'Upgrade the library in every process before you use `calls`, `fields`, `log` or the paths of child machines.',
+];
+
 /** The steps for the user's scripts, libraries and other computers, which the mesh cannot inspect. */
-export const stepsOutsideMesh = (mesh: MeshInfo): readonly string[] =>
-  is030(mesh) || isBefore030(mesh.version)
-    ? [
-        'If you run keyed actors, upgrade the library in every process. On PostgreSQL, start the app once with the role that owns the schema.',
-        'If you added a viewer with a key from `mesh keygen`, that key can still sign packages. To revoke it: mesh access set NAME --look',
-        'If you use gossip, upgrade all relays and peers.',
-        'If a script sets values with $$MESH_SERVICE_… or {{address:APP}}, check them, because these forms are now escapes.',
-        'If you convert a Compose project again, apply the original project before any copy of it.',
-        'If you use the library in TypeScript, compile your code again, because a few types have changed.',
-      ]
-    : [];
+export function stepsOutsideMesh(mesh: MeshInfo): readonly string[] {
+  if (is030(mesh) || isBefore030(mesh.version)) return [...STEPS_FROM_030, ...STEPS_FROM_040];
+  return mesh.version.startsWith('0.4.') ? STEPS_FROM_040 : [];
+}
 
 /** Works against a running mesh of any release. Never rejects, because the upgrade may be the repair. */
 export async function upgradeSteps(

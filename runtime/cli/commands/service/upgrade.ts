@@ -22,7 +22,7 @@ export const run: Run = async ({ home, out, options }) => {
   const before = await client.info();
   const steps = await upgradeSteps(client, before, (text) => out.warn(text));
   for (const { app, step } of steps) out.warn(`${app}: ${step}`);
-  const otherSteps = stepsOutsideMesh(before);
+  const otherSteps = before.version === VERSION ? [] : stepsOutsideMesh(before);
   if (otherSteps.length > 0) out.note('The mesh cannot check these steps from docs/install.md:');
   for (const step of otherSteps) out.note(`- ${step}`);
   if (options['plan'] === true) return printOrder(out, before, await client.machines());

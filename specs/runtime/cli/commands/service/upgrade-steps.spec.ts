@@ -146,9 +146,13 @@ describe('upgradeSteps', () => {
     },
   );
 
-  it('names the steps outside the mesh only when upgrading from a release before 0.4.0', () => {
+  it('names the steps outside the mesh only when upgrading from a release before 0.5.0', () => {
     const hasSteps = (version) => stepsOutsideMesh({ version }).length > 0;
-    expect(['0.2.0', '0.3.0', '0.4.0', '0.30.0'].filter(hasSteps)).toEqual(['0.2.0', '0.3.0']);
+    expect(['0.2.0', '0.3.0', '0.4.0', '0.5.0', '0.30.0'].filter(hasSteps)).toEqual([
+      '0.2.0',
+      '0.3.0',
+      '0.4.0',
+    ]);
   });
 
   it('lists the deployers who would lose access to an app that shares a volume', async () => {
