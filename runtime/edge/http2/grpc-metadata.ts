@@ -3,6 +3,9 @@ import { requestRoleOf } from '../wire/fields.ts';
 import type { RequestFields } from '../wire/request-head.ts';
 import { GRPC } from './heads.ts';
 
+/** An authenticating proxy in front of the edge may remove only the hyphenated form of these names. */
+const IDENTITY = /^(?:x-)?(?:remote|auth-request|authentik|webauth)-/;
+
 const linesOf = (text: string): string[] => text.split('\r\n').slice(0, -1);
 const nameOf = (line: string): string => line.slice(0, line.indexOf(':')).toLowerCase();
 
@@ -16,7 +19,8 @@ export function withGrpcMetadata(piece: string | Buffer, fields: RequestFields):
   const present = new Set(linesOf(fields.lines).map(nameOf));
   const metadata = linesOf(fields.underscored).filter((line) => {
     const name = nameOf(line).replaceAll('_', '-');
-    return !present.has(name) && requestRoleOf(name, 0, name.length) === undefined;
+    if (present.has(name) || IDENTITY.test(name)) return false;
+    return requestRoleOf(name, 0, name.length) === undefined;
   });
 
   const text = typeof piece === 'string' ? piece : piece.toString('latin1');

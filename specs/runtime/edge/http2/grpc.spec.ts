@@ -125,6 +125,8 @@ describe('a gRPC service behind the edge', needs('openssl'), () => {
       'remote-user': 'ann',
       remote_user: 'forged',
       x_forwarded_for: 'forged',
+      remote_groups: 'forged',
+      x_auth_request_user: 'forged',
     });
     const reply = String(await world.call(ECHO.metadata.path, Buffer.alloc(0), metadata));
     expect(reply).toContain('"tenant_id":"7"');
