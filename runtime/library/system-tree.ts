@@ -4,6 +4,7 @@ import { DurableTree } from '../../supervisor/durable/durable-tree.ts';
 import type { SupervisorSpec, Tree, TreeOptions } from '../../supervisor/index.ts';
 import { nodeAttribution } from '../system/attribution.node.ts';
 import { systemClock } from '../system/clock.system.ts';
+import { aheadOfFakeTimers, withFakeTime } from './fake-timers.ts';
 import type { PostgresJournal } from './storage/postgres/postgres-journal.ts';
 import type { CheckOptions } from './storage/orphans/report.ts';
 import type { Create } from './storage/orphans/start.ts';
@@ -27,11 +28,10 @@ export async function startSystemTree(
   postgres?: PostgresJournal,
 ): Promise<Tree> {
   const all: TreeOptions = {
-    clock: systemClock,
+    // PostgreSQL's leases expire in real time.
+    clock: postgres ? systemClock : withFakeTime(systemClock),
     random: systemRandom,
-    defer: (slice) => {
-      nextTurn(slice);
-    },
+    defer: aheadOfFakeTimers(nextTurn),
     attribute: nodeAttribution,
     threads: createThreads(),
     ...options,

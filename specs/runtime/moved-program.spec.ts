@@ -200,6 +200,8 @@ describe.each(Object.entries(VARIANTS))('an actor of %s', (_, run) => {
   });
 
   it('updates its snapshot as soon as an invoked actor receives external input', async () => {
+    // On a busy computer, the tree's time slice could end before the promise resolves.
+    using _now = vi.spyOn(performance, 'now').mockReturnValue(0);
     const [world, reply] = [new EventTarget(), Promise.withResolvers<string>()];
     const actor = await run(listeningMachine(world, reply.promise));
     const { ticker, counter } = actor.getSnapshot().children;

@@ -1,5 +1,5 @@
 /** @module-tag slow */
-import { assign, createMachine } from 'xstate';
+import { assign, createMachine, fromPromise } from 'xstate';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { startTree } from '../../../runtime/index.ts';
 import { plainPage } from '../../support/inspector/inspector-world.ts';
@@ -312,6 +312,53 @@ const counter = createMachine({
 describe('a tree under fake timers', () => {
   afterEach(() => {
     vi.useRealTimers();
+  });
+
+  it('finishes a chain of durable steps before the fake clock moves on', async () => {
+    const logic = createMachine({
+      context: { pages: 0 },
+      initial: 'loading',
+      states: {
+        loading: {
+          entry: assign({ pages: ({ context }) => context.pages + 1 }),
+          invoke: {
+            src: fromPromise(async () => {}),
+            onDone: [
+              { guard: ({ context }) => context.pages === 8, target: 'fresh' },
+              { target: 'loading', reenter: true },
+            ],
+          },
+        },
+        fresh: { after: { 100: 'stale' } },
+        stale: {},
+      },
+    });
+    vi.useFakeTimers();
+    const tree = await startTree(
+      { id: 'top', children: [{ id: 'a', logic, resume: 'snapshot' }] },
+      { journal: ':memory:' },
+    );
+
+    await vi.advanceTimersByTimeAsync(100);
+
+    expect(tree.snapshotOf('top/a')?.value).toBe('stale');
+    await tree.stop();
+  });
+
+  it('counts fake time toward the restart period', async () => {
+    vi.useFakeTimers();
+    const tree = await startTree(
+      { id: 'top', periodMs: 600_000, children: [{ id: 'a', logic: counter }] },
+      { logger: false },
+    );
+
+    for (let crashes = 0; crashes < 2; crashes++) {
+      await tree.kill('top/a');
+      await vi.advanceTimersByTimeAsync(600_001);
+    }
+
+    expect(tree.snapshotOf('top/a')?.status).toBe('active');
+    await tree.stop();
   });
 
   it('delivers more events than fit in one queue slice, and uses the fake clock for delays', async () => {
