@@ -87,6 +87,12 @@ const specWith = (child: string): string => `${MACHINES}
 await startTree({ id: 'house', type: 'supervisor', children: [${child}] });`;
 
 const COMPILES: Readonly<Record<string, string>> = {
+  'the names that the declarations of an exported tree and its results need': `
+    export type {
+      CallAttempt, ChangeResult, ChildCounts, ChildInfo, DeleteChildResult, DurableReceipt,
+      DynamicPath, ExitReason, RestartChildResult, StartChildResult, SupervisorHandle,
+      TerminateChildResult, ThreadLogic, Threads, TypedChildSpec, TypedTree,
+    } from 'mycelium-mesh';`,
   'an inspector that depends on a boolean': `${MACHINES} (await startTree({ id: 'a' }, { inspect: Date.now() > 0 })).inspector?.url.trim();`,
   'refers to children as XState does': `${TREE}
 import { waitFor } from 'xstate';
