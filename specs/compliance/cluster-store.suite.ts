@@ -276,6 +276,7 @@ export function clusterStoreSuite(open) {
     expect(await store.commit(node, 2, changesOf(late))).toBe('evicted');
     expect([await waiting(), await recordOf('a/1')]).toEqual([['a/2', 'a/3'], '{}']);
     expect(await store.load([{ path: 'a/1', rev: 1 }])).toEqual([]);
+    expect(await store.load([{ path: 'a/1', rev: 2 }])).toMatchObject([{ rev: 1 }]);
   });
 
   it('refuses a whole commit that is based on an old revision or on consumed messages', async () => {

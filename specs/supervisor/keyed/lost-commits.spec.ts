@@ -55,3 +55,18 @@ it('a live client goes back to the restored state', async () => {
   await rooms.tree.read('room/1');
   await eventually(() => expect(ann.numbers()).toEqual([1]));
 });
+
+it('a subscriber gets the restored state once, without a read', async () => {
+  await using world = clusterWorld();
+  const { tree } = await world.start('worker', () => shopOf());
+  const seen = [];
+  tree.subscribe(ORDER, ({ context }) => seen.push(context.items));
+  const send = (item) => (tree.send(ORDER, add(item)), world.run(1000));
+
+  await send('kept');
+  world.sql(BACK_UP);
+  await send('lost');
+  world.sql(RESTORE);
+  await world.run(1000);
+  expect(seen.slice(-3)).toEqual([['kept'], ['kept', 'lost'], ['kept']]);
+});

@@ -451,7 +451,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
           code IS NOT NULL AS "isHeld", code AS "heldCode", reason AS "heldReason" FROM ${table}
         LEFT JOIN LATERAL (SELECT record, ${REV} AS rev, wake_at, expires_at FROM @.mesh_actor AS a WHERE path = r.path LIMIT 1) AS a ON true
         LEFT JOIN LATERAL (SELECT code, reason FROM ${suspensions} AS h WHERE path = r.path LIMIT 1) AS h ON true
-        WHERE coalesce(a.rev, CASE WHEN code IS NOT NULL THEN 0 END) > r.rev OR (a.rev IS NULL AND r.rev > 0)`;
+        WHERE coalesce(a.rev, CASE WHEN code IS NOT NULL THEN 0 END) <> r.rev OR (a.rev IS NULL AND r.rev > 0)`;
       const rows = await readRecords<LoadedRow>((page) => [
         `SELECT path, record, parts, rev, "wakeAtMs", "expiresAtMs", "isHeld", "heldCode", "heldReason",
           bytes >= ${PAGE_BYTES_MAX} AS "endsPage" FROM (${page(newer, 'n', 'page.ids')}) AS page ORDER BY n`,

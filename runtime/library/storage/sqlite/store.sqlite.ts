@@ -113,7 +113,7 @@ const SELECTED = `(substr(?1, slot + 1, 1) = x'01' AND path NOT IN (SELECT value
 const LOAD = `SELECT path, CAST(record AS TEXT) AS record, iif(a.path IS NULL, 0, ${REV}) AS rev, wake_at AS wakeAtMs,
     expires_at AS expiresAtMs, code IS NOT NULL AS isHeld, code AS heldCode, reason AS heldReason
   FROM (SELECT ?1 AS path) LEFT JOIN mesh_actor AS a USING (path) LEFT JOIN mesh_hold USING (path)
-  WHERE iif(a.path IS NULL, ?2 > 0 OR (isHeld AND ?2 < 0), ${REV} > ?2)`;
+  WHERE iif(a.path IS NULL, ?2 > 0 OR (isHeld AND ?2 < 0), ${REV} <> ?2)`;
 /** The number of messages in one INSERT. Each statement also has to update the sequence. */
 const INSERTED = 16;
 const ADD_MESSAGE = 'INSERT INTO mesh_mail VALUES (NULL, ?, ?, ?, ?)';
