@@ -5,7 +5,7 @@
 import type { EventObject, Snapshot } from 'xstate';
 import type { Cell } from '../delivery/cell.ts';
 import type { DurableActor } from './durable-actor.ts';
-import { performChecked } from './mutation-check.ts';
+import { performChecked } from './storage-warnings.ts';
 import { REPLY_BUILDERS } from '../reply.ts';
 import {
   NOT_STARTED,

@@ -10,7 +10,8 @@ import type { DeadLetter } from '../delivery/dead-letters.ts';
 import { stateText, type TreeNode } from '../describe.ts';
 import type { Defer } from '../ports.ts';
 import type { ExitReasonJson } from '../exit-reason.ts';
-import { internals } from '../xstate/shape.ts';
+import type { Supervisor } from '../supervisor.ts';
+import { cellOf, internals, srcOf } from '../xstate/shape.ts';
 import type {
   ActorStarted,
   InspectOptions,
@@ -295,3 +296,26 @@ class Transition implements TransitionTaken {
     return 'value' in snapshot ? stateText(snapshot.value) : snapshot.status;
   }
 }
+
+/** Lists every running actor below a supervisor, including those that machines spawned or invoked. */
+export function cellsOf(supervisor: Supervisor, into: Cell[] = []): Cell[] {
+  const collect = (cell: Cell): void => {
+    if (!cell.actor) return;
+    into.push(cell);
+    for (const own of cell.owned ?? []) collect(cellOf(cell.host, internals(own)));
+  };
+  for (const { nested, cell } of supervisor.children.values())
+    if (nested) cellsOf(nested, into);
+    else if (cell) collect(cell);
+  return into;
+}
+
+export const actorsOf = (root: Supervisor): InspectedActor[] =>
+  cellsOf(root).flatMap((cell) => {
+    const { actor, path, incarnation } = cell;
+    if (!actor) return [];
+    const snapshot = internals(actor)._snapshot;
+    const seen = { path, incarnation, snapshot, timers: () => timersOf(cell) };
+    const src = srcOf(internals(actor));
+    return src === undefined ? seen : { ...seen, src };
+  });

@@ -1,7 +1,7 @@
-/** Finds the machines below a supervised actor by their paths, and tells the restored ones to resume. */
+/** Finds the machines below a supervised actor, resumes them, and finishes the exchanges between them. */
 import type { AnyMachineSnapshot, EventObject, Snapshot } from 'xstate';
 import { CHILD, childIdsIn, childPartOf, childPath, type Addressed } from '../child-path.ts';
-import type { Cell, CellDurability, Deliver } from '../delivery/cell.ts';
+import type { Cell, CellDurability, Deliver, QueuedEvent } from '../delivery/cell.ts';
 import { RESUME_COMMAND } from '../delivery/commands.ts';
 import { SLICE_EVENTS_MAX } from '../delivery/run-queue.ts';
 import type { Renamed } from '../durable/releases/renamed.ts';
@@ -179,4 +179,34 @@ function deliverOne(cell: Cell, deliver: Deliver): boolean {
       .some((child) => deliverOne(cellOf(cell.host, internals(child)), deliver)) ??
       false)
   );
+}
+
+/**
+ * Handles the queued events between an actor's machines. An endless exchange is left queued. The
+ * scheduler's time slice can end between two machines, and a commit at that point would acknowledge
+ * an event to which only some of them have reacted.
+ */
+export function finishStep(top: Cell): void {
+  let left = SLICE_EVENTS_MAX;
+  const visit = (cell: Cell): void => {
+    if (!isMachine(internals(cell.actor).logic)) return;
+    for (const child of cell.owned ?? []) visit(cellOf(cell.host, internals(child)));
+
+    for (; left > 0 && cell.size > 0 && isRunning(cell); left--) {
+      const entry = cell.remove((queued) => isFromOtherMachine(cell, queued));
+      if (!entry) return;
+      cell.host.deliverEarly(cell, entry);
+    }
+  };
+
+  for (let before = Infinity; left < before;) {
+    before = left;
+    visit(top);
+  }
+}
+
+function isFromOtherMachine({ actor, parent, top }: Cell, { source }: QueuedEvent): boolean {
+  // An event from `ref.send` has no source.
+  if (source === undefined) return parent !== undefined;
+  return source !== actor && isOwn(source, top.actor) && isMachine(internals(source).logic);
 }
