@@ -31,7 +31,7 @@ export interface Inspected {
 }
 
 /** Lists an actor's timers, without their clock handles. */
-export const timersOf = ({ timers }: Inspected): PendingTimer[] =>
+const timersOf = ({ timers }: Inspected): PendingTimer[] =>
   [...(timers?.values() ?? [])].map(({ event, dueAtMs }) => ({ event, dueAtMs }));
 
 /**

@@ -26,7 +26,7 @@ import {
   type Wait,
 } from './chart.ts';
 import { INIT, needsEvent } from './eventless.ts';
-import { newFields, withFixedNames, type Fields } from './new-fields.ts';
+import { UNSPAWNED, newFields, withFixedNames, type Fields } from './new-fields.ts';
 import { matchesSources, releaseOf } from './release.ts';
 import { entryOf, renamedOf, type Renamed } from './renamed.ts';
 import { isMachine } from '../../xstate/shape.ts';
@@ -130,8 +130,6 @@ const CHILD_EVENT = /^(xstate\.(?:done\.actor|error\.actor|snapshot)\.)(.*)/s;
  * A placeholder for `self` and for children when an input or delay is computed without an actor.
  */
 const NO_ACTOR = { id: '', getSnapshot: () => ({ context: {} }), system: { get: () => undefined } };
-/** What `spawn` returns when an initial context is computed without an actor. */
-const UNSPAWNED = { xstate$$type: 1 };
 
 /**
  * `migrated` is the result of `resume.migrate`, or the record's own snapshot. If the record is

@@ -14,6 +14,9 @@ interface NewFields {
   readonly unknown: readonly string[];
 }
 
+/** What `spawn` returns when an initial context is computed without an actor. */
+export const UNSPAWNED = { xstate$$type: 1 };
+
 /** A stand-in converts to one of these. They are small, because one may become the length of a list. */
 const LOW = 0;
 const HIGH = 5_000;
@@ -31,7 +34,8 @@ export function newFields(initialize: Initialize, stored: object): NewFields | u
   if (!initial) return undefined;
 
   // A context often repeats its input, so the stored one tends to take the original branch.
-  const foreign = ofOtherBranch(initial, stored, [low, high, initialize(copyOf(stored))]);
+  const variants = [low, high, initialize(copyOf(stored))];
+  const foreign = ofOtherBranch(initial, stored, variants);
 
   const values: Record<string, unknown> = {};
   const unknown: string[] = [];
@@ -40,7 +44,13 @@ export function newFields(initialize: Initialize, stored: object): NewFields | u
     const lowText = textOf(low?.[name]);
     const isComputed = lowText !== textOf(high?.[name]) && lowText === textOf(lowAgain?.[name]);
     const needsInput = isComputed && !hasFallback(initialize, name);
-    if (needsInput || textOf(value).includes(NOT_DATA)) unknown.push(name);
+    const isUnknown = needsInput || textOf(value).includes(NOT_DATA);
+
+    // The real input may not have given this field, so its absence must not suspend the actor.
+    const isOptional = variants.some((variant) => variant && !(name in variant));
+    if (isOptional && (isUnknown || textOf(value).includes(JSON.stringify(UNSPAWNED)))) continue;
+
+    if (isUnknown) unknown.push(name);
     else values[name] = value;
   }
   return { values, unknown };

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { spawnChild } from 'xstate';
+import { assign, spawnChild } from 'xstate';
 import { startTestTree } from '../../../../runtime/library/testing/index.ts';
 import { ACTOR, machineOf, releases, wrapped } from '../../../support/durable/family.ts';
 
@@ -22,15 +22,19 @@ describe.each([
   ['a spawned', { entry: spawnChild('kid', options) }],
   ['an invoked', { invoke: { src: 'kid', ...options } }],
 ])('a new context field of %s machine', (_, busy) => {
-  const parentOf = (context) =>
+  const parentOf = (context, entry) =>
     machineOf(
       { initial: 'idle', states: { idle: { on: { go: 'busy' } }, busy } },
-      { kid: machineOf({ context }) },
+      { kid: machineOf({ context, entry }, { meter: machineOf({}) }) },
     );
 
-  async function contextAfter(context, old = ({ input }) => ({ codec: input.profile.codec })) {
+  async function contextAfter(
+    context,
+    old = ({ input }) => ({ codec: input.profile.codec }),
+    entry = [],
+  ) {
     await using app = releases('keyed');
-    await app.start(parentOf(old));
+    await app.start(parentOf(old, entry));
     app.tree.send(ACTOR, { type: 'go', ...given });
     await app.tree.advance(0);
 
@@ -57,6 +61,21 @@ describe.each([
   ])('comes without the fields that another input would give: %#', async (old) => {
     const context = await contextAfter((args) => ({ ...old(args), added: 1 }), old);
     expect(context).toEqual({ ...old({ input: given }), added: 1 });
+  });
+
+  it.each([
+    ({ input, spawn }) => (input.size ? {} : { meter: spawn('meter') }),
+    ({ input, spawn }) => ({ meter: input.size ? undefined : spawn('meter') }),
+    ({ input }) => (input.size ? {} : { codec: input.profile.codec }),
+  ])('does not need a child or value that only another input would give: %#', async (old) => {
+    expect(await contextAfter((args) => ({ ...old(args), added: 1 }), old)).toEqual({ added: 1 });
+  });
+
+  it('is told apart from the fields that the machine has cleared', async () => {
+    const old = ({ input, spawn }) => ({ file: `${input.job}.mp4`, meter: spawn('meter') });
+    const clear = assign({ file: undefined, meter: undefined });
+    const context = await contextAfter((args) => ({ ...old(args), added: 1 }), old, clear);
+    expect(context).toEqual({ added: 1 });
   });
 
   it.each([
