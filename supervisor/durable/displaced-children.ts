@@ -1,16 +1,19 @@
 /**
  * Only the children in a machine's snapshot are stored, and XState lists one child per ID. All
  * children of `spawnChild` without an ID count as one. A displaced child keeps running, so a durable
- * actor lists it again under a key of its own.
+ * actor lists it again under a key of its own. A child whose explicit ID is used again is not listed,
+ * because programs replace reminders that way, and would get one reminder for each spawn.
  */
 import { CELL, STOPPED, internals, type ActorInternals } from '../xstate/shape.ts';
 import { childrenOf } from './stored-refs.ts';
 
 /** Follows the child's ID in its key. Records store it. */
 const SUFFIX = /#displaced\.\d+$/;
+/** The key of a child without an ID, which becomes its ID when it is restored. */
+const NO_ID = 'undefined';
 
 /** Called for each new or restored child, before its logic runs. */
-export function keepDisplaced(child: ActorInternals): void {
+export function keepDisplaced(child: ActorInternals, onUnstored: (id: string) => void): void {
   if (child.options.snapshot) {
     Object.assign(child, { id: child.id.replace(SUFFIX, '') });
     return;
@@ -21,7 +24,7 @@ export function keepDisplaced(child: ActorInternals): void {
 
   // Deferring twice waits for the rest of the step, which may stop children.
   const scope = parent._actorScope as { defer(task: () => void): void };
-  scope.defer(() => scope.defer(() => listDisplaced(parent)));
+  scope.defer(() => scope.defer(() => listDisplaced(parent, onUnstored)));
 }
 
 function hasNamesake(child: ActorInternals, parent: ActorInternals): boolean {
@@ -30,7 +33,7 @@ function hasNamesake(child: ActorInternals, parent: ActorInternals): boolean {
   return false;
 }
 
-function listDisplaced(parent: ActorInternals): void {
+function listDisplaced(parent: ActorInternals, onUnstored: (id: string) => void): void {
   if (parent._snapshot.status !== 'active') return;
   // The step has spawned a child, so no earlier snapshot shares this object.
   const children = childrenOf(parent) as Record<string, unknown>;
@@ -42,6 +45,12 @@ function listDisplaced(parent: ActorInternals): void {
   const listed = new Set(Object.values(children));
   for (const child of parent[CELL]?.owned ?? []) {
     if (listed.has(child) || !isLive(internals(child))) continue;
+    const isReplaced = child.id !== NO_ID && child.id in children;
+    if (isReplaced || typeof child.src !== 'string') {
+      onUnstored(child.id);
+      continue;
+    }
+
     let number = 1;
     while (`${child.id}#displaced.${number}` in children) number++;
     children[`${child.id}#displaced.${number}`] = child;

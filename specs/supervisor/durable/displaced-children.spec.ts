@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { fromPromise, spawnChild, stopChild } from 'xstate';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { ACTOR, GATE, askGate, log, machineOf, releases } from '../../support/durable/family.ts';
 
 const jobOf = (open) => machineOf({ initial: 'open', states: { open, over: { type: 'final' } } });
@@ -21,15 +22,15 @@ describe.each(['durable', 'keyed'])('the displaced children of a %s actor', (kin
     expect(await app.logAt(ACTOR)).toHaveLength(6);
   });
 
-  it('keep their timers and the id that they share', async () => {
-    const logic = parentOf(jobOf({ after: { 1_000: 'over' } }), spawnChild('job', { id: 'job' }));
+  it('keep their timers', async () => {
+    const logic = parentOf(jobOf({ after: { 1_000: 'over' } }), spawnChild('job'));
     await using app = releases(kind);
     await app.start(logic);
     await app.send(ACTOR, 'go', 'go', 'go');
 
     await app.start(logic);
     await app.tree.advance(5_000);
-    expect(await app.logAt(ACTOR)).toEqual(Array(3).fill('xstate.done.actor.job'));
+    expect(await app.logAt(ACTOR)).toHaveLength(3);
   });
 
   it('run again if they are promises, and do not pile up', async () => {
@@ -60,4 +61,22 @@ describe.each(['durable', 'keyed'])('the displaced children of a %s actor', (kin
     await app.send(ACTOR, 'go');
     expect(await keysIn(app)).toHaveLength(1);
   });
+});
+
+const named = spawnChild('job', { id: 'job' });
+
+it.each([
+  ['whose id is used again', [named, named], 1],
+  ['with inline logic', [spawnChild(jobOf({})), spawnChild('job')], 1],
+  ['that is stopped before its id is used again', [named, stopChild('job'), named], 0],
+])('does not store a child %s', async (_, actions, warningCount) => {
+  const warnings = [];
+  await using tree = await startTestTree(
+    { id: 'app', children: [{ id: 'a', logic: parentOf(jobOf({}), actions), resume: 'snapshot' }] },
+    { logger: ({ level, message }) => level === 'warn' && warnings.push(message) },
+  );
+  await tree.sendDurably('app/a', { type: 'go' });
+
+  expect(Object.keys((await tree.read('app/a')).children)).toHaveLength(1);
+  expect(warnings).toEqual(Array(warningCount).fill(expect.stringContaining('stopChild')));
 });

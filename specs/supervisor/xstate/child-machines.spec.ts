@@ -1,6 +1,7 @@
-import { createMachine, sendParent, setup } from 'xstate';
+import { createMachine, forwardTo, sendParent, setup } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { startTree } from '../../../runtime/library/start-tree.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { SLICE_MS } from '../../../supervisor/delivery/run-queue.ts';
 import { keyed } from '../../../supervisor/index.ts';
 import { scratch } from '../../support/scratch.ts';
@@ -38,4 +39,35 @@ describe('finishStep', () => {
     await tree.stop();
     expect(value).toBe('moved');
   });
+});
+
+it("handles a child's `ref.send` before its end if commits are batched", async () => {
+  const report = ({ context }) => context.parent.send({ type: 'result' });
+  const worker = createMachine({
+    context: ({ input }) => input,
+    initial: 'busy',
+    states: { busy: { on: { go: { target: 'over', actions: report } } }, over: { type: 'final' } },
+  });
+  const waiting = {
+    invoke: {
+      id: 'worker',
+      src: 'worker',
+      input: ({ self }) => ({ parent: self }),
+      onDone: 'missed',
+    },
+    on: { go: { actions: forwardTo('worker') }, result: 'received' },
+  };
+  const parent = setup({ actors: { worker } }).createMachine({
+    initial: 'waiting',
+    states: { waiting, received: {}, missed: {} },
+  });
+  const resume = { from: 'snapshot', durability: { everyMs: 1_000, everyEvents: 100 } };
+  await using tree = await startTestTree({
+    id: 'app',
+    children: [{ id: 'a', logic: parent, resume }],
+  });
+
+  for (const type of ['go', 'other']) tree.send('app/a', { type });
+  await tree.advance(10);
+  expect(tree.snapshotOf('app/a').value).toBe('received');
 });

@@ -27,7 +27,7 @@ import {
 } from './chart.ts';
 import { INIT, needsEvent } from './eventless.ts';
 import { UNSPAWNED, newFields, withFixedNames, type Fields } from './new-fields.ts';
-import { matchesSources, releaseOf } from './release.ts';
+import { releaseOf } from './release.ts';
 import { entryOf, renamedOf, type Renamed } from './renamed.ts';
 import { isMachine } from '../../xstate/shape.ts';
 
@@ -100,8 +100,6 @@ interface OldWait {
 /** The results collected from all machines in one record. */
 interface Result extends FitOptions {
   readonly stored: DurableRecord;
-  /** Only the library has changed, as far as the record shows for all of its machines. */
-  readonly isSameFamily: boolean;
   readonly changes: FitChange[];
   /** The waits that are running or completed. All others start. */
   readonly waits: Set<string>;
@@ -146,7 +144,6 @@ export function fit(
   const result: Result = {
     ...options,
     stored,
-    isSameFamily: options.isUpgrade === true && matchesSources(machine, stored.release),
     changes: [],
     waits: new Set(),
     deadlines: new Map(),
@@ -542,8 +539,7 @@ class MachineFit {
 
   /** Returns the initial values for new context fields. */
   #defaults(): object {
-    const { isUpgrade, isSameFamily, stored } = this.#result;
-    if (isSameFamily) return {};
+    const { isUpgrade, stored } = this.#result;
     // Every fingerprint covers the context fields of the top machine.
     if (isUpgrade && stored.release !== undefined && this.#target.to.length === 0) return {};
 

@@ -89,31 +89,6 @@ function hasFallback(initialize: Initialize, name: string): boolean {
   return text !== withoutFallback && !/undefined|null|NaN/.test(text);
 }
 
-const RETURNS_LITERAL = /=>\s*\(\s*\{|\breturn\s*\{/;
-const SPREADS_DEFAULTS = /\.\.\.(?!input\b)/;
-/** A date or time in a name would make a restart look like a release. */
-const DATED = /(?<![a-z\d])\d{4}|\d{8}/i;
-
-/**
- * Lists the fields of a context function that gets some from elsewhere, such as a helper or
- * defaults. The function is not called if its source shows all fields.
- */
-export function indirectFields(context: unknown): string[] {
-  if (typeof context !== 'function') return [];
-  const source = String(context);
-  if (RETURNS_LITERAL.test(source) && !SPREADS_DEFAULTS.test(source)) return [];
-
-  for (const input of [{}, standIn(LOW)])
-    try {
-      const args = { input, self: standIn(LOW), spawn: standIn(LOW) };
-      const fields = withFixedNames(() => context(args) as Fields);
-      return Object.keys(fields).filter((name) => !DATED.test(name));
-    } catch {
-      // The function needs more than this input.
-    }
-  return [];
-}
-
 /** Leaves out each part of the input that the function can do without. */
 function withLeastInput(initialize: Initialize, keys: Iterable<PropertyKey>): Fields | undefined {
   const absent = new Set<PropertyKey>();

@@ -8,7 +8,6 @@ import type { DurableRecord } from '../record.ts';
 import type { BuiltinAction, MachineSnapshot, Scope } from '../../plans/machine-shape.ts';
 import { actorNamesOf, familyOf, logicOf, nodesOf, waitsIn } from './chart.ts';
 import { spawnChild } from '../../xstate/five.ts';
-import { indirectFields } from './new-fields.ts';
 import { renamedOf } from './renamed.ts';
 import { beforeCrash, internals, isMachine, type ActorInternals } from '../../xstate/shape.ts';
 
@@ -88,40 +87,25 @@ const releases = new WeakMap<object, string>();
  */
 export function releaseOf(logic: AnyActorLogic): string | undefined {
   let release = releases.get(logic);
-  if (release === undefined && isMachine(logic)) {
-    const family = familyOf(logic);
-    const indirect = family.flatMap(({ config }) => indirectFields(config.context));
-    release = checksum(JSON.stringify([...family.map(outlineOf), ...indirect]));
-    releases.set(logic, release);
-  }
+  if (release === undefined && isMachine(logic))
+    releases.set(logic, (release = checksum(JSON.stringify(familyOf(logic).map(outlineOf)))));
   return release;
 }
 
-const earlierReleases = new WeakMap<object, readonly string[]>();
+const earlierReleases = new WeakMap<object, string>();
 
 /**
  * Whether an earlier version of this library gave the machine this fingerprint. The first versions
  * stored none. Until 0.2.0, it covered only the context fields, states and waits of the machine
- * itself, so a match says nothing about its child machines or the names of its actors. Until 0.4.0,
- * it lacked the `indirectFields`.
+ * itself, so a match says nothing about its child machines or the names of its actors.
  */
 export function matchesEarlierFormat(machine: AnyStateMachine, stored?: string): boolean {
-  return stored === undefined || earlierReleasesOf(machine).includes(stored);
-}
-
-/** Whether this is the fingerprint of 0.4.0, which also covers the contexts of child machines. */
-export const matchesSources = (machine: AnyStateMachine, stored?: string): boolean =>
-  stored === earlierReleasesOf(machine)[1];
-
-function earlierReleasesOf(machine: AnyStateMachine): readonly string[] {
-  let earlier = earlierReleases.get(machine);
-  if (earlier === undefined) {
+  let release = earlierReleases.get(machine);
+  if (release === undefined) {
     const waits = (nodesOf(machine) as unknown as Node[]).map((one) => [one.id, ...namesOf(one)]);
-    const outlines = [[fieldsOf(machine), waits], familyOf(machine).map(outlineOf)];
-    earlier = outlines.map((outline) => checksum(JSON.stringify(outline)));
-    earlierReleases.set(machine, earlier);
+    earlierReleases.set(machine, (release = checksum(JSON.stringify([fieldsOf(machine), waits]))));
   }
-  return earlier;
+  return stored === undefined || stored === release;
 }
 
 function fieldsOf(machine: AnyStateMachine): unknown {

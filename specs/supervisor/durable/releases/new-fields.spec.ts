@@ -104,18 +104,6 @@ describe.each([0, 1])('a machine with %i parents', (depth) => {
     return (await app.tree.read(ACTOR + '//kid'.repeat(depth))).context;
   }
 
-  it.each([
-    [
-      'spreads',
-      (defaults) =>
-        ({ input }) => ({ ...defaults, ...input }),
-    ],
-    ['gets from a helper', (defaults) => () => structuredClone(defaults)],
-  ])('gets a new field that its context function %s', async (_, contextOf) => {
-    const context = await contextAfter(contextOf({ amps: 16 }), contextOf({ amps: 32, faults: 0 }));
-    expect(context).toEqual({ amps: 16, faults: 0 });
-  });
-
   it('gets a new field that is computed from the default of an optional input', async () => {
     const context = await contextAfter({}, ({ input }) => ({ ms: (input?.seconds ?? 3) * 1_000 }));
     expect(context).toEqual({ ms: 3_000 });
@@ -151,4 +139,13 @@ it("warns that a child machine's version does not run `migrate`", async () => {
     { logger: ({ level, message }) => level === 'warn' && messages.push(message) },
   );
   expect(messages).toEqual([expect.stringContaining('meter')]);
+});
+
+it('calls a context function only with the real input at a start', async () => {
+  const inputs = [];
+  const contextFor = (input) => (inputs.push(input), {});
+  const logic = machineOf({ context: ({ input }) => contextFor(input) });
+  const child = { id: 'a', logic, input: { currency: 'EUR' }, resume: 'snapshot' };
+  await using _ = await startTestTree({ id: 'app', children: [child] });
+  expect(inputs).toEqual([{ currency: 'EUR' }]);
 });
