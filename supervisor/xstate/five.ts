@@ -1,7 +1,6 @@
 /**
- * Checks the version of XState, and re-exports the functions that XState 6 no longer has. A named
- * import of them would fail before any code could explain why, so every module that loads with this
- * library imports them from here.
+ * Re-exports the functions that XState 6 no longer has. A named import of them would fail before
+ * any code could explain why, so every module that loads with this library imports them from here.
  */
 import * as xstate from 'xstate';
 import xstatePackage from 'xstate/package.json' with { type: 'json' };
@@ -40,16 +39,3 @@ export const {
   spawnChild,
   stopChild,
 } = xstate;
-
-/**
- * Supervision needs a newer XState than generated tests and the inspector do. This tests for a field,
- * because bundles do not know the version, and throws `MESH_ERR_SUPERVISOR_XSTATE_UNSUPPORTED`.
- */
-export function assertCanSupervise(feature: string): void {
-  if ('options' in xstate.createMachine({})) return;
-  throw supervisorError(
-    'MESH_ERR_SUPERVISOR_XSTATE_UNSUPPORTED',
-    `${feature} needs XState 5.31 or newer, which can stop an endless step. This is XState ${XSTATE_VERSION}.`,
-    { hint: 'Install xstate@^5.31.', details: { version: XSTATE_VERSION } },
-  );
-}

@@ -6,6 +6,7 @@
  */
 import {
   createActor,
+  createMachine,
   type AnyActorLogic,
   type AnyActorRef,
   type AnyStateMachine,
@@ -21,7 +22,8 @@ import {
 } from '../delivery/commands.ts';
 import { Cell, type CellHost } from '../delivery/cell.ts';
 import type { TransitionDefinition } from '../inspection/inspection.types.ts';
-import { assign, fromCallback } from './five.ts';
+import { supervisorError } from '../errors.ts';
+import { XSTATE_VERSION, assign, fromCallback } from './five.ts';
 
 /** The property that holds an actor's cell. */
 export const CELL = Symbol('cell');
@@ -353,3 +355,16 @@ export function isOwn(source: unknown, actor: unknown): boolean {
 /** Recovers the snapshot from before a crash, which XState keeps alongside the error. */
 export const beforeCrash = (last: Snapshot<unknown> | undefined): Snapshot<unknown> | undefined =>
   last?.status === 'error' ? ({ ...last, status: 'active', error: undefined } as never) : last;
+
+/**
+ * Supervision needs a newer XState than generated tests and the inspector do. This tests for a field,
+ * because bundles do not know the version, and throws `MESH_ERR_SUPERVISOR_XSTATE_UNSUPPORTED`.
+ */
+export function assertCanSupervise(feature: string): void {
+  if ('options' in createMachine({})) return;
+  throw supervisorError(
+    'MESH_ERR_SUPERVISOR_XSTATE_UNSUPPORTED',
+    `${feature} needs XState 5.31 or newer, which can stop an endless step. This is XState ${XSTATE_VERSION}.`,
+    { hint: 'Install xstate@^5.31.', details: { version: XSTATE_VERSION } },
+  );
+}

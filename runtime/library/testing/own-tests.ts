@@ -2,7 +2,7 @@
 import { basename } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { AnyStateMachine } from 'xstate';
-import { assertCanSupervise } from '../../../supervisor/xstate/five.ts';
+import { assertCanSupervise } from '../../../supervisor/xstate/shape.ts';
 import type { ChartTransition } from '../charts/chart.ts';
 import { chartError } from '../charts/errors.ts';
 import { checkFile, snapshotMode } from './behaviour/check-file.ts';

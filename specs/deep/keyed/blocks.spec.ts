@@ -106,6 +106,8 @@ const EXEMPT = [
   'overview counts suspendedCounts callQueue total find queued deadLetters replay',
   // It retries the suspended actors when a process joins or leaves.
   'move',
+  // It runs only during a backlog, and REQUEST_SEARCH limits the messages that it reads.
+  'requested',
   // These read no table that grows.
   'addTables postWith clearAttempts outdated listen unlisten isListening notify presence close',
   // It runs no statement.
