@@ -2,13 +2,14 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { request } from 'node:https';
-import { createServer, type AddressInfo, type Socket } from 'node:net';
+import { createServer, type Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { connectControl } from '../../runtime/mesh/control/client.ts';
 import { startPebble } from '../runtime/edge/pebble.ts';
 import { end, meshUp } from '../support/mesh/command.ts';
 import { SERVICE, meshWorld } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
+import { freePort } from '../support/mesh/free-port.ts';
 import { scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
 
@@ -31,10 +32,10 @@ describe('mesh up --listen --email', needs('pebble', 'openssl'), () => {
   it('serves an app over HTTPS, even after kill -9 during a certificate order', async () => {
     await using world = await meshWorld();
     using folder = scratch();
+    const port = await freePort();
     // Asks for the answer to a challenge come here at first, and get none.
-    const held = createServer().listen(0, '127.0.0.5');
+    const held = createServer().listen(port, '127.0.0.5');
     await once(held, 'listening');
-    const { port } = held.address() as AddressInfo;
     await using pebble = await startPebble(folder, port);
     await pebble.lead(HOST, '127.0.0.5');
     const args = ['--port', '0', '--nodes', '1', '--home', world.home];
