@@ -111,8 +111,9 @@ function readRecords(journal: Journal, places: Places, separate: readonly string
     const placement = places.find(actor);
     if (placement.type === 'placed') {
       const { place = '' } = placement;
-      if (!placed.has(place)) placed.set(place, []);
-      placed.get(place)?.push(actor);
+      const actors = placed.get(place);
+      if (actors) actors.push(actor);
+      else placed.set(place, [actor]);
       continue;
     }
 

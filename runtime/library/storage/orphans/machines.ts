@@ -12,6 +12,16 @@ import type { Outline, SharedRelease } from './outline.ts';
 import type { Places } from './places.ts';
 import type { CheckOptions } from './report.ts';
 
+/** What the next child can reuse if it has the same machine and options, as thousands may. */
+interface Sibling {
+  readonly spec: ChildSpec;
+  readonly identity: ReturnType<typeof releaseIdentity>;
+  readonly old: SharedRelease | undefined;
+  /** The result of a check depends on the child's actors, so it cannot be reused. */
+  readonly needsCheck: boolean;
+  readonly places: string[];
+}
+
 /** Returns the releases to remember. Rejects with MESH_ERR_CLUSTER_RELEASE_REFUSED. */
 export async function checkMachines(
   journal: Journal,
@@ -22,11 +32,9 @@ export async function checkMachines(
 ): Promise<SharedRelease[]> {
   const isChecked = checkRelease === true || isOnTrial();
   const endMs = clock.monotonicNow() + CHECK_MS;
-  const oldReleases = new Map(
-    previous
-      .flatMap(({ releases }) => releases)
-      .flatMap((old) => old.places.map((place) => [place, old])),
-  );
+  const oldReleases = new Map<string, SharedRelease>();
+  for (const old of previous.flatMap(({ releases }) => releases))
+    for (const place of old.places) oldReleases.set(place, old);
 
   function* actorsAt(place: string, { template }: Candidate): Generator<StoredActor> {
     for (const name of placed.get(place) ?? []) {
@@ -40,37 +48,39 @@ export async function checkMachines(
 
   // Many children may use one machine, which is then stored once.
   const releases = new Map<string, SharedRelease & { places: string[] }>();
-  for (const [place, candidate] of candidatesIn(places)) {
+  let last: Sibling | undefined;
+
+  for (const [place, spec] of places.specs) {
+    if (isSupervisorSpec(spec) || !isMachine(spec.logic)) continue;
+    const resume = resumeOf(spec);
+    const ownerName = places.fixed.has(place) ? place : place.slice(0, place.lastIndexOf('/'));
+    const owner = ownerName === place ? spec : places.specs.get(ownerName);
+    if (!resume || isLenient(resume) || (owner?.type === 'supervisor' && owner.keyed)) continue;
+
     const old = oldReleases.get(place);
+    const twin: Sibling | undefined = last?.spec.logic === spec.logic && last.spec.resume === spec.resume ? last : undefined;
+    if (twin && twin.old === old && !twin.needsCheck) {
+      twin.places.push(place);
+      continue;
+    }
+
+    const path = places.formerPaths.toCurrent(ownerName);
+    const identity = twin?.identity ?? releaseIdentity(spec);
+    const candidate: Candidate = { path, template: { ...spec, resume }, ...identity };
     const release = describeRelease(candidate);
+    const needsCheck = isChecked && isChanged(old, release);
     let accepted = old?.accepted ?? [];
-    if (isChecked && isChanged(old, release)) {
+    if (needsCheck) {
       const { checkActors } = await import('../keyed/release-check.ts');
       const terms = { clock, logger, endMs, onlyWarns: !old };
       accepted = await checkActors(actorsAt(place, candidate), candidate, old, terms);
     }
 
     const key = JSON.stringify([release.id, release.migrate, release.finishing, accepted]);
-    if (!releases.has(key)) releases.set(key, { ...release, accepted, places: [] });
-    releases.get(key)?.places.push(place);
+    const shared = releases.get(key) ?? { ...release, accepted, places: [] as string[] };
+    releases.set(key, shared);
+    shared.places.push(place);
+    last = { spec, identity, old, needsCheck, places: shared.places };
   }
   return [...releases.values()];
-}
-
-function* candidatesIn({ specs, fixed, formerPaths }: Places): Generator<[string, Candidate]> {
-  // Many siblings may have the same machine and options.
-  let last: { spec: ChildSpec; identity: ReturnType<typeof releaseIdentity> } | undefined;
-
-  for (const [place, spec] of specs) {
-    if (isSupervisorSpec(spec) || !isMachine(spec.logic)) continue;
-    const resume = resumeOf(spec);
-    const ownerName = fixed.has(place) ? place : place.slice(0, place.lastIndexOf('/'));
-    const owner = specs.get(ownerName);
-    if (!resume || isLenient(resume) || (owner?.type === 'supervisor' && owner.keyed)) continue;
-
-    if (last?.spec.logic !== spec.logic || last.spec.resume !== spec.resume)
-      last = { spec, identity: releaseIdentity(spec) };
-    const path = formerPaths.toCurrent(ownerName);
-    yield [place, { path, template: { ...spec, resume }, ...last.identity }];
-  }
 }

@@ -4,7 +4,7 @@ import {
   resumeOf,
   type AnyChildSpec,
 } from '../../../../supervisor/child-spec.ts';
-import { FormerPaths, fixedChildren, isWithin } from '../../../../supervisor/former-paths.ts';
+import { FormerPaths, isWithin } from '../../../../supervisor/former-paths.ts';
 import type { Journal, SupervisorSpec } from '../../../../supervisor/index.ts';
 import { parsed } from '../../../../supervisor/keyed/records.ts';
 
@@ -17,29 +17,42 @@ type Placement =
    */
   | { readonly type: 'missing'; readonly name: string; readonly vacancy: string | undefined };
 
+const isDurable = (spec: AnyChildSpec): boolean =>
+  !isSupervisorSpec(spec) && resumeOf(spec) !== undefined;
+
 export class Places {
   /** All specs by stored name. A template has the name of a child with its ID. */
   readonly specs = new Map<string, AnyChildSpec>();
   /** The stored names of the children with a fixed path. */
-  readonly fixed: ReadonlySet<string>;
+  readonly fixed = new Set<string>();
   readonly formerPaths: FormerPaths;
   readonly #journal: Journal;
 
   constructor(root: SupervisorSpec, journal: Journal) {
     this.#journal = journal;
     this.formerPaths = FormerPaths.in(root);
-    this.fixed = new Set(fixedChildren(root).map(([path]) => this.formerPaths.toStored(path)));
-    this.#add(root, root.id);
+    this.#add(root, root.id, true);
   }
 
-  #add(spec: AnyChildSpec, path: string): void {
-    this.specs.set(this.formerPaths.toStored(path), spec);
+  #add(spec: AnyChildSpec, path: string, isFixed: boolean): void {
+    const name = this.formerPaths.toStored(path);
+    this.specs.set(name, spec);
+    if (isFixed) this.fixed.add(name);
     if (!isSupervisorSpec(spec)) return;
-    const { children = [], templates = [] } = spec;
-    for (const child of [...children, ...templates]) this.#add(child, `${path}/${child.id}`);
+
+    const { children = [], templates = [], strategy } = spec;
+    const hasFixedChildren = isFixed && strategy !== 'simple_one_for_one';
+    for (const child of children) this.#add(child, `${path}/${child.id}`, hasFixedChildren);
+    for (const template of templates) this.#add(template, `${path}/${template.id}`, false);
   }
 
   find(actor: string): Placement {
+    const own = this.fixed.has(actor) && this.formerPaths.isInUse(actor) && this.specs.get(actor);
+    return own && isDurable(own) ? { type: 'placed', place: actor } : this.#search(actor);
+  }
+
+  /** Descends from the actor's nearest ancestor with a fixed path. */
+  #search(actor: string): Placement {
     const ids = actor.split('/');
     const names = ids.map((_, at) => ids.slice(0, at + 1).join('/'));
     const start = names.findLastIndex((name) => this.fixed.has(name));
@@ -63,7 +76,7 @@ export class Places {
 
     const spec = this.specs.get(place);
     if (!spec) return { type: 'placed', place: undefined };
-    return !isSupervisorSpec(spec) && resumeOf(spec) ? { type: 'placed', place } : missing(start);
+    return isDurable(spec) ? { type: 'placed', place } : missing(start);
   }
 
   /** Returns an empty ID for an added child without a template. */
