@@ -72,6 +72,8 @@ const loose = await startTree(keyed({ id: 'any', logic: createMachine({ context:
 expose(loose, 'any', { user: () => 1, events, view: ({ n }) => n + 1 });
 const computed = expose({} as Tree, 'a', { user, events, view: ({ n }: { n: number }) => ({ n }) });
 connect<typeof computed>('/1').getSnapshot().context?.n satisfies number | undefined;
+const dated = expose(tree, 'chat/room', { user, events, view: ({ at }) => new Map([[1, new Set([at])]]) });
+connect<typeof dated>('/1').getSnapshot().context satisfies Map<number, Set<string>> | undefined;
 void connect('/1').send({ type: 'anything', n: 1 });
 `;
 

@@ -5,9 +5,9 @@ import type { AnyMachineSnapshot, Subscription } from 'xstate';
 import type { Tree } from '../../../supervisor/index.ts';
 import { liveError } from './errors.ts';
 import type { Frame } from './live.types.ts';
-import { changeAlike, diff, reusing } from './patch.ts';
+import { changeAlike, diff, reusing, toJson } from './patch.ts';
 import type { PolledStates } from './polled-states.ts';
-import { authorOf, hasCollection, isAllowed, notAllowed, viewFor, type Viewing } from './view.ts';
+import { authorOf, isAllowed, notAllowed, viewFor, type Viewing } from './view.ts';
 
 /** Commits that follow each other more closely than this are shown together. */
 const FRAME_MS = 50;
@@ -40,7 +40,6 @@ interface Host extends Viewing {
   /** Resolves after the first call of `setSuspended`, or when the journal has failed. */
   watchSuspension(): Promise<void>;
   onViewError(error: unknown): void;
-  onCollectionLost(): void;
   /** Also called when the tree stops. */
   onDeleted(): void;
   onClose(): void;
@@ -58,6 +57,14 @@ interface Watcher {
   sent: Shown | undefined;
   hasUnread: boolean;
   leave: (() => void) | undefined;
+}
+
+/** A frame between two values of `Shown.change`, for every client whose two views it `fits`. */
+interface SharedFrame {
+  readonly from: number;
+  readonly to: number;
+  readonly fits: ReturnType<typeof changeAlike>;
+  readonly bytes: Uint8Array;
 }
 
 export class Audience {
@@ -83,7 +90,7 @@ export class Audience {
   } = { status: 'active' };
   #end: 'finished' | 'interrupted' | undefined;
   /** The last frame for clients that can splice, and for those that cannot. */
-  readonly #lastFrames = new Map<boolean, { from: Shown; to: Shown; bytes: Uint8Array }>();
+  readonly #lastFrames = new Map<boolean, SharedFrame>();
 
   constructor(tree: Tree, path: string, host: Host) {
     this.#tree = tree;
@@ -100,7 +107,7 @@ export class Audience {
 
     const state = this.#orRefuse(() => {
       const shown = this.#shownTo(user);
-      return shown && this.#toJson(stateOf(shown));
+      return shown && toJson(stateOf(shown));
     });
     if (!this.#end) this.#host.enter(user, everyMs)?.();
 
@@ -270,14 +277,12 @@ export class Audience {
     const isLast = this.#end === 'finished' || undefined;
     const last = this.#lastFrames.get(watcher.maySplice);
     // Most views change in the same way, so most clients can share one frame.
-    const isSameStep =
-      from && from.change === last?.from.change && to.change === last.to.change && !isLast;
-    if (isSameStep && changeAlike(last.from.view, last.to.view, from.view, to.view))
-      return last.bytes;
+    const isSameStep = from && from.change === last?.from && to.change === last.to && !isLast;
+    if (isSameStep && last.fits(from.view, to.view)) return last.bytes;
 
     const rev = this.#rev;
     const state = stateOf(to);
-    const isKnown = seen !== undefined && seen === digestOf(JSON.stringify(state));
+    const isKnown = seen !== undefined && seen === digestOf(toJson(state));
     const frame: Frame = from
       ? { rev, changes: diff(stateOf(from), state, watcher.maySplice), isLast }
       : {
@@ -287,15 +292,12 @@ export class Audience {
           isLast,
         };
     // `node:http` would wrap any other array in a Buffer for each client.
-    const bytes = Buffer.from(encoder.encode(`data: ${this.#toJson(frame)}\n\n`).buffer);
-    if (from) this.#lastFrames.set(watcher.maySplice, { from, to, bytes });
+    const bytes = Buffer.from(encoder.encode(`data: ${toJson(frame)}\n\n`).buffer);
+    if (from) {
+      const fits = changeAlike(from.view, to.view);
+      this.#lastFrames.set(watcher.maySplice, { from: from.change, to: to.change, fits, bytes });
+    }
     return bytes;
-  }
-
-  #toJson(value: object): string {
-    const json = JSON.stringify(value);
-    if (json.includes('{}') && hasCollection(value)) this.#host.onCollectionLost();
-    return json;
   }
 
   #shownTo(user: unknown): Shown | undefined {

@@ -57,7 +57,7 @@ export interface RemoteActor<Event, View, State> extends Subscribable<RemoteSnap
    * Rejects with an error that has a `code`, the HTTP `status`, and the `issues` of a schema.
    */
   send(event: Event): Promise<{ readonly isHandled: boolean; readonly isBehind?: true }>;
-  /** Connects again now, for example after a sign-in. It has no effect without subscribers. */
+  /** Connects again now, for example after a sign-in. Without subscribers, it only forgets the user. */
   reconnect(): void;
 }
 
@@ -74,6 +74,8 @@ const SHOWN_MS = 5000;
 const CATCH_UP_MS = 100;
 /** The number of events that can wait in one ref. */
 const QUEUE_MAX = 1000;
+
+const AUTHOR = /x-author-([\w-]+)/;
 
 const failure = (code: keyof typeof LIVE_ERRORS, message: string, more?: object): Error =>
   Object.assign(new Error(message), { code, status: 0 }, more);
@@ -110,6 +112,8 @@ export function connect(
   let queue: Promise<unknown> = Promise.resolve();
   let queued = 0;
   let failedPosts = 0;
+  /** The user that the server named last. Waiting events keep the object from when they were sent. */
+  let session: { author?: string | undefined } = {};
   let snapshot = snapshotOf({ connection: 'connecting', status: 'active', rev: 0 });
 
   const isOver = (): boolean => snapshot.connection === 'closed';
@@ -133,7 +137,15 @@ export function connect(
       }
   }
 
-  function onState(state: unknown, { rev, isLast }: Frame): void {
+  function noteUser(author: string | undefined): void {
+    session.author ??= author;
+    if (session.author !== author) session = { author };
+  }
+
+  function onState(state: unknown, frame: Frame): void {
+    if (frame.state || frame.digest) noteUser(frame.author);
+
+    const { rev, isLast } = frame;
     const connection = isLast ? 'closed' : 'live';
     if (isLast) feed?.stop();
     if (state === shownState && rev === snapshot.rev && connection === snapshot.connection) return;
@@ -170,7 +182,7 @@ export function connect(
   }
 
   /** Returns no response if it was lost, and no answer if the body was lost or is not JSON. */
-  async function postOnce(init: RequestInit, limitMs: number) {
+  async function postOnce(init: Post, limitMs: number) {
     const attempt = new AbortController();
     const timer = setTimeout(() => attempt.abort(), Math.min(IDLE_TIMEOUT_MS, limitMs));
     const stallTimer = setTimeout(() => reportStall(url), STALL_MS);
@@ -192,7 +204,7 @@ export function connect(
   async function post(
     body: string,
     leftMs: () => number,
-    authorHeader: () => object,
+    postAsAuthor: typeof postOnce,
   ): Promise<Receipt> {
     if (leftMs() <= 0) throw failure('MESH_ERR_LIVE_NOT_SENT', 'The event was not sent in time.');
     // `randomUUID` is missing on pages that are not served over HTTPS.
@@ -201,8 +213,7 @@ export function connect(
     let mayBeApplied = false;
 
     for (let tries = 0; leftMs() > 0; await sleep(Math.min(backoffMs(tries++), leftMs()))) {
-      const init = { method: 'POST', body, headers: { ...headers, ...authorHeader() } };
-      const { response, answer } = await postOnce(init, leftMs());
+      const { response, answer } = await postAsAuthor({ method: 'POST', body, headers }, leftMs());
       if (typeof answer?.isHandled === 'boolean') return answer as Receipt;
       failedPosts++;
 
@@ -243,16 +254,30 @@ export function connect(
 
   /**
    * Someone else may sign in while an event is delayed, so such an event names its author. Other
-   * events do not, because the stream may be older than the session. `Accept` needs no CORS setting.
+   * events do not, because the ref may have missed a sign-in. `Accept` needs no CORS setting.
    */
-  function rememberAuthor(): () => object {
-    const author = feed?.author;
+  function bindToAuthor(): typeof postOnce {
+    const sentIn = session;
     const failedBefore = failedPosts;
     const lateMs = performance.now() + STALL_MS;
-    return () =>
-      author && (failedPosts > failedBefore || performance.now() > lateMs)
-        ? { accept: `*/*, application/json;author=${author}` }
-        : {};
+
+    return async (init, limitMs) => {
+      const isDelayed = failedPosts > failedBefore || performance.now() > lateMs;
+      const named = isDelayed && sentIn.author;
+      const accept = named ? { accept: `*/*, application/json;author=${named}` } : undefined;
+      const result = await postOnce({ ...init, headers: { ...init.headers, ...accept } }, limitMs);
+
+      const author = AUTHOR.exec(result.response?.headers?.get('content-language') ?? '')?.[1];
+      // The events behind an event that was sent at once are from the same user.
+      if (author && !named) sentIn.author = author;
+      else if (author && sentIn === session) noteUser(author);
+      return result;
+    };
+  }
+
+  function reconnect(): void {
+    if (feed) feed.start();
+    else session = {};
   }
 
   async function send(event: unknown): Promise<{ isHandled: boolean; isBehind?: true }> {
@@ -262,18 +287,19 @@ export function connect(
       throw failure('MESH_ERR_LIVE_NOT_SENT', `${QUEUE_MAX} events are already waiting.`);
 
     const leftMs = (): number => Math.max(0, endsMs - performance.now());
-    const authorHeader = rememberAuthor();
+    const postAsAuthor = bindToAuthor();
     queued++;
-    const sent = queue.then(() => post(body, leftMs, authorHeader));
+    const sent = queue.then(() => post(body, leftMs, postAsAuthor));
     queue = Promise.allSettled([sent]).then(() => queued--);
     const { isHandled, rev } = await sent;
     return (await shown(rev)) ? { isHandled } : { isHandled, isBehind: true };
   }
 
-  return { getSnapshot: () => snapshot, subscribe, send, reconnect: () => feed?.start() };
+  return { getSnapshot: () => snapshot, subscribe, send, reconnect };
 }
 
 type AnyEvent = { readonly type: string; readonly [field: string]: unknown };
+type Post = { method: string; body: string; headers: Record<string, string> };
 type Receipt = { readonly isHandled: boolean; readonly rev: number };
 
 function snapshotOf(state: Partial<RemoteSnapshot>): RemoteSnapshot {

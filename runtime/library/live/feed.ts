@@ -56,8 +56,6 @@ type Outcome = 'ended' | 'broken' | Refusal;
 export class Feed implements Follower {
   mayStream = false;
   isStreaming = false;
-  /** Identifies the user whose view is shown. */
-  author: string | undefined;
   #budget!: ReturnType<typeof budgetFor>;
   readonly #url: string;
   readonly #fetch: Fetch;
@@ -204,7 +202,6 @@ export class Feed implements Follower {
   #receive(frame: Frame): void {
     this.#failures = 0;
     this.#rev = frame.rev;
-    if (frame.state || frame.digest) this.author = frame.author;
     this.#digest = frame.digest ?? '';
     this.#state = frame.state
       ? reusing(this.#state, frame.state)

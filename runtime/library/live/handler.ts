@@ -46,7 +46,6 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
   const watchSuspension = watchSuspensions(parts, audiences);
   const prefixes = new Set<string>();
   let hasViewFailed = false;
-  let hasLostCollection = false;
 
   if (parts.checkRelease || isOnTrial())
     warnDeployment(() => checkView(tree, supervisor, options), logger);
@@ -64,12 +63,6 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
     hasViewFailed = true;
   }
 
-  function onCollectionLost(): void {
-    const message = `The view of ${supervisor} contains a Map or a Set, which clients receive as {}. Return \`[...set]\` or \`Object.fromEntries(map)\` from \`view\`.`;
-    if (!hasLostCollection) logger?.({ level: 'error', message });
-    hasLostCollection = true;
-  }
-
   async function follow(path: string, user: unknown, request: Request): Promise<Response> {
     const key = path.slice(supervisor.length + 1);
     const audience =
@@ -83,7 +76,6 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
         enter: (visitor, pollMs) => presence?.enter(key, visitor, pollMs, graceMs),
         watchSuspension: () => watchSuspension(path),
         onViewError: (error) => onViewError(path, error),
-        onCollectionLost,
         onDeleted: () => presence?.forget(key),
         onClose: () => audiences.delete(path),
       });
@@ -146,7 +138,8 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
     try {
       user = await identify(request, caller);
       if (!user) return responseTo(notAllowed());
-      return await (method === 'GET' ? follow : send)(path, user, request);
+      if (method === 'GET') return await follow(path, user, request);
+      return withAuthor(await send(path, user, request), user);
     } catch (error) {
       // The app's own errors go to its framework, which may choose the status from them.
       const response = user && error instanceof CodedError ? responseTo(error) : undefined;
@@ -157,7 +150,7 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
         logger?.({ level: 'error', message, details: cause ?? error });
       }
       if (!response) throw error;
-      return response;
+      return withAuthor(response, user);
     }
   }
 
@@ -181,6 +174,13 @@ function presenceFor(tree: Tree, parts: TreeParts, supervisor: string, graceMs?:
   if (!all.has(supervisor)) all.set(supervisor, new Presence(tree, parts, supervisor, graceMs));
   presences.set(parts, all);
   return all.get(supervisor);
+}
+
+/** Tells a ref without a stream who its user is. Another origin can read this header without a CORS setting. */
+function withAuthor(response: Response, user: unknown): Response {
+  const author = authorOf(user);
+  if (author) response.headers.set('content-language', `x-author-${author}`);
+  return response;
 }
 
 function pollIn({ headers }: Request): Poll | undefined {

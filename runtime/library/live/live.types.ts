@@ -26,7 +26,7 @@ export interface ExposeOptions<Context, User, Events, View> {
   readonly user?: (request: Request, key: string) => User | Nobody | Promise<User | Nobody>;
   /** The event types that clients may send, each with a Standard Schema for its other fields. */
   readonly events: Events;
-  /** Returns the part of the context that this user may see. The result is sent as JSON. */
+  /** Returns the part of the context that this user may see. The result is sent as JSON, plus `Map` and `Set`. */
   readonly view: (context: Context, user: User) => View;
   /**
    * Whether this user may follow the actor and send it events. It runs before each `view`, so a stream
@@ -115,9 +115,13 @@ export type ClientEvent<Events> = {
     : FieldsOf<Events[Type]>);
 }[keyof Events];
 
-/** A value after it was sent as JSON, which turns a `Date` into a string. */
+/** A value after it was sent as JSON, which turns a `Date` into a string. A `Map` or a `Set` is kept. */
 export type Received<Value> = Value extends { toJSON(): infer Json }
   ? Json
-  : Value extends object
-    ? { [Key in keyof Value]: Received<Value[Key]> }
-    : Value;
+  : Value extends ReadonlyMap<infer Key, infer Item>
+    ? Map<Received<Key>, Received<Item>>
+    : Value extends ReadonlySet<infer Item>
+      ? Set<Received<Item>>
+      : Value extends object
+        ? { [Key in keyof Value]: Received<Value[Key]> }
+        : Value;

@@ -24,11 +24,44 @@ const isPlain = (value: unknown): value is Fields =>
 const own = (of: unknown, key: Key): unknown =>
   Object.hasOwn(of as Fields, key) ? (of as Fields)[key] : undefined;
 
-/** What `JSON.stringify` sees of a value, without looking at its fields. */
+/** Marks the JSON form of a `Map` or a `Set`, whose field `items` has the entries or the values. */
+export const COLLECTION = 'mesh$$collection';
+
+function encodeCollection(value: unknown): unknown {
+  const type = value instanceof Map ? 'Map' : value instanceof Set && 'Set';
+  // An instance with fields of its own is sent like any other object.
+  if (!type || Object.keys(value as object).length > 0) return value;
+  return { [COLLECTION]: type, items: [...(value as Iterable<unknown>)] };
+}
+
+function decodeCollection(fields: Fields): object {
+  const { [COLLECTION]: type, items } = fields;
+  if (!Array.isArray(items)) return fields;
+  if (type === 'Map' && items.every(Array.isArray)) return new Map(items as [unknown, unknown][]);
+  return type === 'Set' ? new Set(items) : fields;
+}
+
+function hasCollection(value: unknown): boolean {
+  const seen = visible(value);
+  if (typeof seen !== 'object' || seen === null) return false;
+  return COLLECTION in seen || Object.values(seen).some(hasCollection);
+}
+
+/** Like `JSON.stringify`, but keeps the contents of a `Map` or a `Set`. */
+export function toJson(value: object): string {
+  const json = JSON.stringify(value);
+  // A replacer is slow, and without one a collection becomes `{}`.
+  if (!json.includes('{}') || !hasCollection(value)) return json;
+  return JSON.stringify(value, (_, field) => encodeCollection(field));
+}
+
+/** What `toJson` sees of a value, without looking at its fields. */
 function visible(value: unknown): unknown {
   const { toJSON } = (value ?? {}) as { toJSON?: unknown };
   const seen: unknown = typeof toJSON === 'function' ? toJSON.call(value) : value;
-  return typeof seen === 'function' || typeof seen === 'symbol' ? undefined : seen;
+  return typeof seen === 'function' || typeof seen === 'symbol'
+    ? undefined
+    : encodeCollection(seen);
 }
 
 /** True only if both have the same JSON. */
@@ -131,22 +164,27 @@ export function diff(
 }
 
 /**
- * Whether `diff(a, b)` certainly equals `diff(c, d)`: each field is unchanged in both pairs, or has
- * identical values in both. This takes far less time than `diff`.
+ * Returns a test of whether `diff(c, d)` certainly equals `diff(a, b)`: each field is unchanged in both
+ * pairs, or has identical values in both. The test runs for every client, so it allocates nothing.
  */
-export function changeAlike(a: unknown, b: unknown, c: unknown, d: unknown): boolean {
-  if (!isPlain(a) || !isPlain(b) || !isPlain(c) || !isPlain(d)) return false;
+export function changeAlike(a: unknown, b: unknown): (c: unknown, d: unknown) => boolean {
+  if (!isPlain(a) || !isPlain(b) || 'toJSON' in a || 'toJSON' in b) return () => false;
+  const before = Object.keys(a);
+  const after = Object.keys(b);
   // A reordered object is sent whole, with the fields that only one user may see.
-  const [before, after] = [Object.keys(a), Object.keys(b)];
-  if (!hasItems(before, Object.keys(c)) || !hasItems(after, Object.keys(d))) return false;
-  const hasSameKeys = hasItems(before, after);
-  if (!hasSameKeys && !keepsOrder(a, b)) return false;
+  if (!hasItems(before, after) && !keepsOrder(a, b)) return () => false;
 
-  for (const key of hasSameKeys ? before : [...before, ...after]) {
-    const isAlike = a[key] === b[key] ? c[key] === d[key] : a[key] === c[key] && b[key] === d[key];
-    if (!isAlike || key === 'toJSON') return false;
-  }
-  return true;
+  const isAlikeIn = (fields: Fields, keys: readonly string[], c: Fields, d: Fields): boolean => {
+    let count = 0;
+    for (const key in fields) {
+      const isAlike =
+        a[key] === b[key] ? c[key] === d[key] : a[key] === c[key] && b[key] === d[key];
+      if (!isAlike || key !== keys[count++]) return false;
+    }
+    return count === keys.length;
+  };
+  return (c, d) =>
+    isPlain(c) && isPlain(d) && isAlikeIn(c, before, c, d) && isAlikeIn(d, after, c, d);
 }
 
 const hasItems = (list: readonly unknown[], items: readonly unknown[]): boolean =>
@@ -202,7 +240,9 @@ export function copyForPage(value: unknown, undoesEdits: boolean): unknown {
   const copyOf = (item: unknown): unknown => copyForPage(item, undoesEdits);
   const copy = Array.isArray(value)
     ? value.map(copyOf)
-    : Object.fromEntries(Object.entries(value).map(([key, item]) => [key, copyOf(item)]));
+    : decodeCollection(
+        Object.fromEntries(Object.entries(value).map(([key, item]) => [key, copyOf(item)])),
+      );
   copies.set(value, copy);
   return copy;
 }

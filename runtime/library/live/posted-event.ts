@@ -2,11 +2,12 @@
 import type { EventObject } from 'xstate';
 import { liveError } from './errors.ts';
 import type { Schema } from './live.types.ts';
+import { COLLECTION } from './patch.ts';
 
 const BODY_BYTES_MAX = 64 * 1024;
 const ISSUES_MAX = 100;
-/** Code that copies or restores an object may treat these fields as a prototype or an actor ref. */
-const RESERVED = new Set(['__proto__', 'mesh$$path', 'xstate$$type']);
+/** Code that copies or restores an object may treat these fields as a prototype, an actor ref or a `Map`. */
+const RESERVED = new Set(['__proto__', 'mesh$$path', 'xstate$$type', COLLECTION]);
 
 const refused = (message: string): Error => liveError('MESH_ERR_LIVE_REFUSED', message);
 

@@ -5,6 +5,7 @@
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Cluster, Logger, Tree } from '../../../supervisor/index.ts';
 import { CHECK_MS, contentOf, reportedToMesh } from '../storage/keyed/admission.ts';
+import { toJson } from './patch.ts';
 import { isAllowed, viewFor, type Viewing } from './view.ts';
 
 /** The instance is not healthy until the check ends, so only untried states get all of `CHECK_MS`. */
@@ -52,7 +53,7 @@ function failureFor(viewing: Viewing, context: unknown): string | undefined {
   const attempt = (user: unknown): { isShown?: true; failure?: string } => {
     try {
       if (!isAllowed(viewing, context, user)) return {};
-      JSON.stringify(viewFor(viewing, context, user));
+      toJson({ context: viewFor(viewing, context, user) });
       return { isShown: true };
     } catch (error) {
       return { failure: errorMessage(error) };

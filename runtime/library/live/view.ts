@@ -34,12 +34,6 @@ export function authorOf(user: unknown): string | undefined {
   return hash('sha256', `author/${id}`, 'base64url').slice(0, 22);
 }
 
-/** Whether a value contains a `Map` or a `Set` that JSON turns into `{}`. */
-export function hasCollection(value: unknown): boolean {
-  if (typeof value !== 'object' || value === null || 'toJSON' in value) return false;
-  return value instanceof Map || value instanceof Set || Object.values(value).some(hasCollection);
-}
-
 function synchronous(option: string, result: unknown): unknown {
   if (!(result instanceof Promise)) return result;
   result.catch(() => {

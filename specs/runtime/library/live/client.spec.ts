@@ -185,6 +185,58 @@ it.each([
   expect(ref.numbers()).toEqual(numbers);
 });
 
+describe('a ref without subscribers', () => {
+  async function signedIn() {
+    const session = { user: 'ann' };
+    const rooms = await startRooms({ user: () => session.user });
+    const fetch = vi.fn(rooms.request);
+    const loseNextRequest = () =>
+      fetch.mockImplementationOnce(async () => {
+        session.user = 'bob';
+        throw new TypeError('lost');
+      });
+    return { ...rooms, session, fetch, loseNextRequest, ref: connect('/1', { fetch }) };
+  }
+
+  it.each([
+    ['a receipt', (ref) => ref.send(add(0))],
+    [
+      'an earlier subscription',
+      async (ref) => {
+        await waitFor(ref, ({ connection }) => connection === 'live');
+        await until(() => connectionOf(ref) === 'offline');
+      },
+    ],
+  ])('keeps the author that it knows from %s', async (_, learn) => {
+    await using at = await signedIn();
+    await learn(at.ref);
+    at.loseNextRequest();
+    const results = await Promise.allSettled([at.ref.send(add(1)), at.ref.send(add(2))]);
+    expect(results.map(({ reason }) => reason?.status)).toEqual([403, 403]);
+
+    at.loseNextRequest();
+    expect(await at.ref.send(add(3))).toMatchObject({ isHandled: true });
+  });
+
+  it.each([
+    ['`reconnect`', ({ ref }) => ref.reconnect()],
+    [
+      'an event',
+      ({ ref, fetch, request }) => {
+        fetch.mockImplementationOnce(request);
+        void ref.send(add(1));
+      },
+    ],
+  ])("retries the next user's events after %s", async (_, act) => {
+    await using at = await signedIn();
+    await at.ref.send(add(0));
+    at.session.user = 'bob';
+    act(at);
+    at.loseNextRequest();
+    expect(await at.ref.send(add(2))).toMatchObject({ isHandled: true });
+  });
+});
+
 it.each(['sub', 'userId', 'email'])('recognizes the author by the field %s', async (field) => {
   let user = { [field]: 'ann' };
   await using rooms = await startRooms({ user: () => user });

@@ -384,15 +384,24 @@ describe('keyed', () => {
   });
 });
 
-it.each([
-  ['text/event-stream', new Set([1])],
-  ['text/event-stream;poll=600;rev=0;seen=0', new Map([[1, 2]])],
-])('warns once of a collection that JSON drops from %s', async (accept, labels) => {
-  await using rooms = await startRooms({ view: (_, user) => [user === 'boss' ? { labels } : {}] });
-  const counts = [];
-  for (const user of ['ann', 'boss', 'boss']) {
-    await (await rooms.request(`/1?user=${user}`, { headers: { accept } })).body.cancel();
-    counts.push(rooms.logs.filter((line) => line.includes('Map')).length);
+it('delivers a Map and a Set, and their changes, to clients that stream or poll', async () => {
+  vi.stubGlobal('location', { origin: 'http://collections.test' });
+  using _ = { [Symbol.dispose]: () => void vi.unstubAllGlobals() };
+  const view = ({ list }) => ({
+    fixed: new Set(['a']),
+    byNumber: new Map(list.slice(-2).map(({ n }) => [n, { labels: new Set([n]) }])),
+  });
+  await using rooms = await startRooms({ view });
+  // Only three of these get a stream.
+  const refs = Array.from({ length: 4 }, () => rooms.follow('http://collections.test/1?user=ann'));
+  await until(() => refs.every((ref) => ref.getSnapshot().context));
+  const { fixed } = refs[0].getSnapshot().context;
+
+  const list = [];
+  for (const [n, ref] of refs.entries()) {
+    list.push({ n });
+    await ref.send(add(n));
+    expect(ref.getSnapshot().context).toEqual(view({ list }));
   }
-  expect(counts).toEqual([0, 1, 1]);
+  expect(refs[0].getSnapshot().context.fixed).toBe(fixed);
 });

@@ -1,15 +1,28 @@
 import fc from 'fast-check';
-import { describe, expect, it } from 'vitest';
-import { apply, changeAlike, diff, reusing } from '../../../../runtime/library/live/patch.ts';
+import { describe, expect, it, vi } from 'vitest';
+import {
+  apply,
+  changeAlike,
+  diff,
+  reusing,
+  toJson,
+} from '../../../../runtime/library/live/patch.ts';
 
-const sent = (value) => JSON.parse(JSON.stringify(value));
+const sent = (value) => JSON.parse(toJson(value));
 
 /** Few names and letters, so that two values often have parts in common. */
 const { value } = fc.letrec((tie) => ({
   value: fc.oneof(
     { maxDepth: 3 },
     fc.constantFrom('', 'a', 'ab', '\ud83d', '😀', 0, 1, NaN, null, undefined, true),
-    fc.constantFrom(new Date(0), new Date(1), new Set([1]), () => {}, { toJSON: () => ['a'] }),
+    fc.constantFrom(
+      new Date(0),
+      new Date(1),
+      new Set([1]),
+      new Map([[1, new Set([2])]]),
+      () => {},
+      { toJSON: () => ['a'] },
+    ),
     fc.array(tie('value'), { maxLength: 4 }),
     fc
       .array(fc.tuple(fc.constantFrom('a', 'b', '0', '__proto__', 'constructor'), tie('value')))
@@ -100,10 +113,10 @@ it('`changeAlike` is true only for pairs that have the same changes', () => {
       { ...a, ...other },
       { ...a, ...other, ...change },
     ];
-    if (changeAlike(a, b, c, d)) expect(changesOf(a, b)).toEqual(changesOf(c, d));
+    if (changeAlike(a, b)(c, d)) expect(changesOf(a, b)).toEqual(changesOf(c, d));
   });
   fc.assert(property, { numRuns: 1000 });
-  expect(changeAlike({ a: 1, b: 1 }, { a: 1, b: 2 }, { a: 7, b: 1 }, { a: 7, b: 2 })).toBe(true);
+  expect(changeAlike({ a: 1, b: 1 }, { a: 1, b: 2 })({ a: 7, b: 1 }, { a: 7, b: 2 })).toBe(true);
 });
 
 it('`diff` keeps the order of keys', () => {
@@ -125,7 +138,15 @@ it('`changeAlike` never shares a reordered view, which includes its private fiel
     { n: 1, own },
     { own, n: 1 },
   ]);
-  expect(changeAlike(...views)).toBe(false);
+  expect(changeAlike(views[0], views[1])(views[2], views[3])).toBe(false);
+  expect(changeAlike(views[0], views[0])(views[2], views[3])).toBe(false);
+});
+
+it('`changeAlike` lists the keys of the shared views once for all clients', () => {
+  const ownKeys = vi.fn(Reflect.ownKeys);
+  const fits = changeAlike(new Proxy({ n: 1 }, { ownKeys }), { n: 2 });
+  for (let client = 0; client < 3; client++) expect(fits({ n: 1 }, { n: 2 })).toBe(true);
+  expect(ownKeys).toHaveBeenCalledOnce();
 });
 
 it('`diff` sends only the change in a result of `Object.groupBy`', () => {
