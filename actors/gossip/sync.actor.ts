@@ -106,6 +106,7 @@ export function createSyncLogic(
   const running: Running = new Map();
 
   const choosePeers = async (seen: readonly string[]): Promise<SyncChoice> => {
+    for (const peerId of seen) if (!running.has(peerId)) schedule.markSeen(peerId);
     // The query window depends on the time. The inbox triggers a sync once the relay has confirmed
     // it.
     if (clock.provenNow() === null) return { starts: [], waitMs: QUERY_INTERVAL_MS };
@@ -115,7 +116,6 @@ export function createSyncLogic(
     let waitMs = QUERY_INTERVAL_MS;
     for (const record of records) {
       if (running.has(record.peerId)) continue;
-      if (seen.includes(record.peerId)) schedule.markSeen(record.peerId);
       const dueInMs = record.open === null ? schedule.dueInMs(record) : 0;
       if (dueInMs > 0) waitMs = Math.min(waitMs, dueInMs);
       else due.push(record);

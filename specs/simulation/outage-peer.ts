@@ -10,6 +10,7 @@ import { createEnvelopeVerifier } from '../../runtime/gossip/envelope-crypto.ts'
 import { gossipTree } from '../../runtime/gossip/gossip-tree.ts';
 import type { MessageView } from '../../runtime/gossip/message-view.ts';
 import { metaCodec } from '../../runtime/gossip/meta-codec.ts';
+import { catchUpAfterRestore } from '../../runtime/gossip/peer/after-restore.ts';
 import { gapProtocol } from '../../runtime/gossip/peer/gaps.ts';
 import { excludedAmong, followGroups, isReadable } from '../../runtime/gossip/peer/group-api.ts';
 import { createPeerApi } from '../../runtime/gossip/peer/peer-api.ts';
@@ -177,8 +178,12 @@ export class OutagePeer {
     tree.onReport((report) => {
       if (report.type === 'crash') warn('crashed', JSON.stringify(report).slice(0, 400));
     });
-    void tree.start();
-    this.api = createPeerApi(parts);
+    const api = (this.api = createPeerApi(parts));
+    void tree
+      .start()
+      .then(() =>
+        catchUpAfterRestore(parts, { clock, tree, root: 'gossip', inboxes: [relay] }, api),
+      );
     const ignore = async (): Promise<void> => undefined;
     followGroups(parts, this.api, ignore, (error) => warn('failed to update a group', error));
     const follow = async (read: MessageView[], isContact: boolean): Promise<void> => {

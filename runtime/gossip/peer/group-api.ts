@@ -27,6 +27,7 @@ import {
   readGroup,
   reminderText,
   removeGroup,
+  requestText,
   updated,
   writeGroup,
   type Group,
@@ -38,8 +39,6 @@ import { namesIn, rowsOf, decodeText, type RowParts } from './rows.ts';
 const ASK_EVERY_MS = 24 * 60 * 60_000;
 /** A member who writes with a former key is corrected at most once in this time. */
 const CORRECT_EVERY_MS = 60 * 60_000;
-/** One member's answer is enough, so few authors need to be remembered. */
-const UNKNOWN_AUTHORS_MAX = 8;
 /** Messages read per batch. */
 const BATCH_MAX = 1_000;
 
@@ -279,18 +278,12 @@ export function followGroups(
   let isWaiting = false;
   // A peer that needs only to join a group confirms its messages, too.
   const invited = { name: '', keys: [] as Uint8Array[], members: [], error: null };
-  // The authors of unreadable messages. A restored peer may learn only later that one is a member.
-  const toAsk = new Set<string>();
   let work = Promise.resolve();
   const sendOnceFor =
     (cause: string | number): SendDirect =>
     (to, text) =>
       api.send({ to, text, id: hash('sha256', `${to} ${cause} ${text}`) });
   const sendOnceIn = (ms: number) => sendOnceFor(Math.floor(parts.clock.now() / ms));
-  const ask = async (sender: string): Promise<void> => {
-    if (await askForKeys(parts, sender, sendOnceIn(ASK_EVERY_MS))) toAsk.delete(sender);
-    else if (toAsk.size < UNKNOWN_AUTHORS_MAX) toAsk.add(sender);
-  };
   const scan = async (): Promise<void> => {
     isWaiting = false;
     if (from === undefined) await findMembers(parts);
@@ -300,7 +293,8 @@ export function followGroups(
       for (const { envelope } of items) {
         if (envelope.header.kind === 'group') {
           if (isReadable(parts, envelope, invited)) await confirm(parts, envelope);
-          else if (!isReadable(parts, envelope)) await ask(envelope.header.sender_id);
+          else if (!isReadable(parts, envelope))
+            await askForKeys(parts, envelope.header.sender_id, sendOnceIn(ASK_EVERY_MS));
           await inTurn(parts, () => correctAuthor(parts, envelope, sendOnceIn(CORRECT_EVERY_MS)));
           continue;
         }
@@ -314,7 +308,6 @@ export function followGroups(
       from = last.row;
       await store.setMark('groups', from);
     }
-    for (const sender of toAsk) await ask(sender);
   };
   const wake = (): void => {
     if (isWaiting) return;
@@ -363,20 +356,23 @@ export async function excludedAmong(
 ): Promise<Envelope[]> {
   const messages = envelopes.filter(({ header }) => header.kind === 'group');
   if (messages.length === 0) return [];
+  const isExcluded = await exclusionTest(parts);
+  return messages.filter((message) => isExcluded(message, message.header.sender_id));
+}
+
+/** Returns a test of whether a peer is locked out of the group that a message belongs to. */
+export async function exclusionTest(parts: RowParts) {
   const groups = await latestGroups(parts);
   const currentId = await currentIds(parts.store);
 
-  const isExcluded = ({ members, excluded = [] }: Group, author: string): boolean => {
-    if (excluded.length === 0 || members.map(memberId).includes(author)) return false;
-    if (excluded.map(memberId).includes(author)) return true;
-    const isAuthor = (key: string) => currentId(memberId(key)) === currentId(author);
-    return excluded.some(isAuthor) && !members.some(isAuthor);
+  const isExcluded = ({ members, excluded = [] }: Group, peerId: string): boolean => {
+    if (excluded.length === 0 || members.map(memberId).includes(peerId)) return false;
+    if (excluded.map(memberId).includes(peerId)) return true;
+    const isPeer = (key: string) => currentId(memberId(key)) === currentId(peerId);
+    return excluded.some(isPeer) && !members.some(isPeer);
   };
-  return messages.filter((message) =>
-    groups.some(
-      (group) => isExcluded(group, message.header.sender_id) && isReadable(parts, message, group),
-    ),
-  );
+  return (message: Envelope, peerId: string): boolean =>
+    groups.some((group) => isExcluded(group, peerId) && isReadable(parts, message, group));
 }
 
 /** The groups after all stored updates, including those that `followGroups` has yet to apply. */
@@ -408,20 +404,12 @@ async function confirmReadable(parts: RowParts, group: Group): Promise<void> {
 const confirm = ({ store, clock, own: signer }: RowParts, envelope: Envelope): Promise<void> =>
   sendReceipts({ store, clock, signer, meta: metaCodec }, [{ envelope }]);
 
-/**
- * A member used a key that this peer has missed, and the member who made that key may never return.
- * Returns false if no group lists the sender.
- */
-async function askForKeys(parts: RowParts, sender: string, send: SendDirect): Promise<boolean> {
-  const members = [parts.own.publicKey, parts.own.publicKey];
+/** A member used a key that this peer has missed, and the member who made that key may never return. */
+async function askForKeys(parts: RowParts, sender: string, send: SendDirect): Promise<void> {
   const author = (await currentIds(parts.store))(sender);
-  let isMember = false;
   for (const group of groupsIn(parts.paths.groups))
-    if ((await memberKeysOf(parts, group, author)).length > 0) {
-      await send(sender, invitationText({ name: group.name, key: null, members }));
-      isMember = true;
-    }
-  return isMember;
+    if ((await memberKeysOf(parts, group, author)).length > 0)
+      await send(sender, requestText(group, parts.own.publicKey));
 }
 
 /** A member who writes with a former key may have been restored, and still write to excluded peers. */
@@ -457,11 +445,13 @@ async function applyUpdate(parts: RowParts, envelope: Envelope, send: SendDirect
   const senderKeys = await memberKeysOf(parts, stored, memberId(from));
   const members = stored.members.map((member) => (senderKeys.includes(member) ? from : member));
   const group = { ...stored, members };
-  const next = updated(group, from, own.publicKey, invitation);
+  const isRestored = (await parts.store.mark('restored')) > 0;
+  const next = updated(group, from, own.publicKey, invitation, { isRestored });
   if (!next) return null;
 
   const excluded = excludedFrom(group, invitation);
   if (excluded.some((key) => members.includes(key))) {
+    if (await isInvitedAfter(parts, envelope, group, excluded)) return null;
     // The sender's new key has not taken effect here, so the excluded member has the current one.
     await rotate(parts, group, excluded, send);
     return null;
@@ -478,6 +468,27 @@ async function applyUpdate(parts: RowParts, envelope: Envelope, send: SendDirect
   const keys = next.keys.filter((key) => !group.keys.includes(key));
   if (keys.length > 0) await confirmReadable(parts, { ...next, keys });
   return null;
+}
+
+/** Whether the author of an exclusion has invited the member again, in a message that overtook it. */
+async function isInvitedAfter(
+  parts: RowParts,
+  { header: exclusion }: Envelope,
+  { name }: Group,
+  excluded: readonly string[],
+): Promise<boolean> {
+  for await (const { envelope } of sealedMessages(parts, 'direct')) {
+    const { message_id: id, sender_id: sender, seq, created_at: atMs } = envelope.header;
+    if (id === exclusion.message_id) break;
+    // A restore lowers the numbers, and a repeated update has a new time, so both must agree.
+    const isLater = seq > exclusion.seq && atMs >= exclusion.created_at;
+    if (sender !== exclusion.sender_id || !isLater) continue;
+
+    const { invitation } = (await invitationOf(parts, envelope)) ?? {};
+    const members = invitation?.name === name && invitation.key !== null ? invitation.members : [];
+    if (excluded.some((key) => members.includes(key))) return true;
+  }
+  return false;
 }
 
 /**

@@ -156,6 +156,10 @@ export function invitationIn(text: string | null): Invitation | undefined {
 export const excludedBy = ({ key, members }: Invitation): string[] =>
   key === null ? members.slice(2) : [];
 
+/** Asks a member for a group's current key, members and exclusions. */
+export const requestText = ({ name }: Group, own: string): string =>
+  invitationText({ name, key: null, members: [own, own] });
+
 /** Repeats a group's exclusions for a member who may have lost them. */
 export const reminderText = ({ name, excluded = [] }: Group, own: string, to: string): string =>
   invitationText({ name, key: null, members: [own, to, ...excluded].slice(0, MEMBERS_MAX) });
@@ -181,6 +185,7 @@ export function updated(
   from: string,
   own: string,
   invitation: Invitation,
+  { isRestored = false } = {},
 ): Group | undefined {
   if (invitation.name !== group.name || !group.members.includes(from)) return undefined;
   if (excludedBy(invitation).length > 0) return excluding(group, excludedFrom(group, invitation));
@@ -198,7 +203,11 @@ export function updated(
   const isLeaked = members.some(
     (one) => group.excluded?.includes(one) && !group.members.includes(one),
   );
-  if (isOlder || isLeaked) return { ...group, keys: group.keys.toSpliced(1, 0, key) };
+  // After a restore it is this peer that is behind, and has forgotten that the member was invited again.
+  const isBehind =
+    isRestored && (generationOf(key) ?? 0) > (generationOf(group.keys[0] ?? key) ?? 0);
+  if (isOlder || (isLeaked && !isBehind))
+    return { ...group, keys: group.keys.toSpliced(1, 0, key) };
   return { ...group, keys: [key, ...group.keys], members };
 }
 

@@ -2,7 +2,7 @@
 import { signedAgain } from '../../../actors/gossip/expiry.actor.ts';
 import { keyChangeTime } from '../signer.ts';
 import { memberId } from './group-api.ts';
-import { groupsIn, invitationIn } from './groups.ts';
+import { excludedBy, groupsIn, invitationIn } from './groups.ts';
 import { decodeText, type RowParts } from './rows.ts';
 
 /** Call it before expired messages are removed. */
@@ -15,6 +15,8 @@ export async function renew({ store, own, paths }: RowParts, nowMs: number): Pro
     const signer = own.signerOf(sender);
     if (update === undefined || signer === undefined) continue;
     const group = groupsIn(paths.groups).find(({ name }) => name === update.name);
+    // A repeated exclusion would undo a later invitation.
+    if (excludedBy(update).some((key) => group?.members.includes(key))) continue;
     // A key goes only to those who are still members.
     if (update.key === null || group?.members.some((member) => memberId(member) === to))
       await store.replace([{ id, envelope: signedAgain(signer, old, nowMs) }], nowMs);

@@ -22,6 +22,7 @@ import { metaCodec } from '../meta-codec.ts';
 import { createReconciler } from '../reconcile/reconciler.ts';
 import { openPeerStore } from '../store/peer-store.sqlite.ts';
 import { SyncFlows } from '../sync-flow.ts';
+import { catchUpAfterRestore } from './after-restore.ts';
 import { withCheckedArguments } from './arguments.ts';
 import { PEER_API } from './control-socket.ts';
 import { gapProtocol } from './gaps.ts';
@@ -197,6 +198,9 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
     let ending: Promise<void> | undefined;
     const stopped = new AbortController();
     void peerHost.ended.then(() => stopped.abort());
+    const caughtUp = catchUpAfterRestore(parts, ports, api, stopped.signal).catch(
+      (error: unknown) => warn('catching up after a restore', error),
+    );
     const tail: PeerControl['tail'] = (after, signal) =>
       tailOf(parts, after, AbortSignal.any([stopped.signal, signal ?? stopped.signal]));
     const checked = withCheckedArguments({ ...running, tail });
@@ -204,6 +208,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
       stopped.abort();
       await socket.close();
       await feed?.close();
+      await caughtUp;
       await peerHost.stop();
       relays.close();
       await unfollow();

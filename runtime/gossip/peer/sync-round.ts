@@ -114,8 +114,9 @@ export async function* syncRound(
     }
 
     const isRead = relays.watches.every((relay) => relay.isReadSince(beganAtMs));
-    // Wait until receipts are sent, because the process may exit after this round.
-    const isSent = isLate || (await store.dueOutgoing(clock.now(), 1)).length === 0;
+    const isHolding = (await store.mark('restored')) > 0;
+    // Wait until receipts and held messages are sent, because the process may exit after this round.
+    const isSent = isLate || (!isHolding && (await store.dueOutgoing(clock.now(), 1)).length === 0);
     const step: SyncStep = {
       peers,
       received: received() - receivedBefore,

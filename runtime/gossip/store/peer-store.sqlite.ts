@@ -36,6 +36,7 @@ import { bootTime, type BootTime } from '../../system/boot-time.ts';
 import { systemRandom } from '../../system/random.system.ts';
 import { databaseError } from '../../system/sqlite/errors.ts';
 import { GroupDatabase } from '../../system/sqlite/group-database.ts';
+import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
 import { FILLS_GAPS, positionOf } from '../position.ts';
 import { newKeyIn } from '../signer.ts';
@@ -54,7 +55,7 @@ import {
 import { keep, userDataOf, succeed, type OwnMessage, type UserDataStore } from './user-data.ts';
 import { EXPIRED, LAPSED, NOT_EXPIRED, prune } from './pruning.ts';
 import { queriesOf } from './queries.ts';
-import { checkStamp, restamp, stampOf } from './restore-check.ts';
+import { checkStamp, restamp, RESTORED, stampOf } from './restore-check.ts';
 import {
   countIn,
   saveKey,
@@ -128,6 +129,7 @@ const [WAITING, SENT, REFUSED] = [0, 1, 2];
 /** Selects the outbox rows for which `isOptional` holds. */
 const OPTIONAL =
   "iif(text = '', 0, text ->> '$.header.kind' = 'public' AND text ->> '$.header.seq' > 0)";
+const TO_GROUP = "iif(text = '', 0, text ->> '$.header.kind' = 'group')";
 /** The `due_at` of a message that is sent before all posts, which start at 0. */
 const FIRST = -1;
 
@@ -219,6 +221,8 @@ export async function openPeerStore(
   };
   const releaseHeld = (nowMs: number, isDrained = false) =>
     void settle(db, { ...NOTHING, nowMs }, notifyFeed, { isDrained });
+  const sendable = (): string =>
+    counter(db, RESTORED) === 0 ? IN_FLIGHT : `${IN_FLIGHT} AND NOT ${TO_GROUP}`;
 
   return {
     nextSeq: () => db.write(nextSeq),
@@ -234,7 +238,7 @@ export async function openPeerStore(
         db
           .all(
             'SELECT text, recipient, attempts, due_at FROM outbox ' +
-              `WHERE ${IN_FLIGHT} AND due_at <= ? AND expires_at > ? ORDER BY due_at, seq LIMIT +?`,
+              `WHERE ${sendable()} AND due_at <= ? AND expires_at > ? ORDER BY due_at, seq LIMIT +?`,
             nowMs,
             nowMs,
             limit,
@@ -249,10 +253,18 @@ export async function openPeerStore(
     nextOutgoingAtMs: async (nowMs) =>
       db.read(() => {
         const row = db.get(
-          `SELECT due_at FROM outbox WHERE ${IN_FLIGHT} AND expires_at > ? ORDER BY due_at, seq LIMIT 1`,
+          `SELECT due_at FROM outbox WHERE ${sendable()} AND expires_at > ? ORDER BY due_at, seq LIMIT 1`,
           nowMs,
         );
         return row === undefined ? null : Math.max(0, numberIn(row, 'due_at'));
+      }),
+    releaseGroupMessages: (isExcluded) =>
+      db.write(() => {
+        for (const row of db.all(`SELECT * FROM outbox WHERE ${IN_FLIGHT} AND ${TO_GROUP}`))
+          if (isExcluded(envelopeOf(row['text']), hexIn(row, 'recipient')))
+            db.run(REFUSE_EXCLUDED, numberIn(row, 'seq'));
+        setCounter(db, RESTORED, 0);
+        notifyOutbox();
       }),
     settleOutgoing: (results) =>
       db.write(() => {
@@ -505,6 +517,10 @@ const countsOf = (db: GroupDatabase) => ({
 const INSERT_OUTGOING =
   'INSERT INTO outbox (id, recipient, expires_at, text, due_at, sequence) VALUES (?, ?, ?, ?, ?, ?)';
 const EVICT_POSTS = `DELETE FROM outbox WHERE seq IN (SELECT seq FROM outbox WHERE state = 0 AND ${OPTIONAL} ORDER BY seq LIMIT +?)`;
+const REFUSE_EXCLUDED =
+  "UPDATE outbox SET state = 2, text = '', code = 'MESH_ERR_PEER_GROUP', " +
+  "reason = 'The recipient was excluded from the group.' WHERE seq = ?";
+const UNNUMBERED_SEALED = `SELECT row FROM messages WHERE sender = ? AND kind > 0 AND origin = ${ORIGIN.unnumbered} ORDER BY row`;
 const TRIM_OUTBOX = `DELETE FROM outbox WHERE text = '' AND seq <= (SELECT max(seq) FROM outbox) - ${DELIVERIES_MAX}`;
 const INSERT_MESSAGE =
   'INSERT INTO messages (row, id, prefix, sender, kind, created_at, expires_at, stored_at, missed, origin) ' +
@@ -565,6 +581,22 @@ function settle(
     if (deferredMs > 0) db.run(EXTEND_KEY, endsAt, sender);
   };
 
+  /** What a contact's new key wrote before its change arrived was a stranger's, so it gets new rows. */
+  const changeKey = (formerId: string, newKey: string): void => {
+    const newId = octets(peerIdOf(octets(newKey)));
+    const isContact = (): boolean =>
+      db.get('SELECT 1 FROM peers WHERE peer_id = ?', newId) !== undefined;
+    const wasContact = isContact();
+    succeed(db, formerId, newKey, { nowMs: storedAt, row });
+    if (wasContact || !isContact()) return;
+
+    for (const skipped of db.all(UNNUMBERED_SEALED, newId)) {
+      const oldRow = numberIn(skipped, 'row');
+      db.run('UPDATE messages SET row = ?, stored_at = ? WHERE row = ?', ++row, storedAt, oldRow);
+      db.run('UPDATE envelopes SET row = ? WHERE row = ?', row, oldRow);
+    }
+  };
+
   const store = ({ envelope, from, place }: VerifiedItem): ItemResult => {
     const { header } = envelope;
     const id = octets(header.message_id);
@@ -589,7 +621,7 @@ function settle(
     else append(envelope);
     const newKey = newKeyIn(envelope);
     if (newKey === undefined) return 'stored';
-    succeed(db, header.sender_id, newKey, { nowMs: storedAt, row });
+    changeKey(header.sender_id, newKey);
     release(db, nowMs, append);
     return 'stored';
   };

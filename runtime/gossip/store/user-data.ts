@@ -31,8 +31,11 @@ import { KINDS, RULES } from './schema.ts';
 type SealedKind = 'direct' | 'group';
 type Rule = (typeof RULES)[number];
 
-/** A named position in the feed, or for `rotated` the time of this peer's last key change. */
-type Mark = 'read' | 'groups' | 'rotated';
+/**
+ * A named position in the feed, or a time: `rotated` is this peer's last key change, and `restored` is
+ * a restore that it has yet to catch up after.
+ */
+type Mark = 'read' | 'groups' | 'rotated' | 'restored';
 
 export interface OwnMessage {
   /** Runs inside the transaction. */
@@ -57,6 +60,13 @@ export interface UserDataStore {
    * MESH_ERR_GOSSIP_OUTBOX_FULL, or with MESH_ERR_PEER_MESSAGE if its key was used for another one.
    */
   publish(message: OwnMessage): Promise<string>;
+  /**
+   * Clears the mark `restored`, which keeps group messages in the outbox. The deliveries that `isExcluded`
+   * selects are refused instead.
+   */
+  releaseGroupMessages(
+    isExcluded: (envelope: Envelope, recipient: string) => boolean,
+  ): Promise<void>;
   successors(): Promise<readonly Successor[]>;
   /** Replaces the key of the contact with `formerId`. */
   succeed(formerId: string, publicKey: string, nowMs: number): Promise<void>;
@@ -95,7 +105,9 @@ export interface UserDataStore {
 
 const UNNUMBERED = `SELECT text FROM outbox WHERE ${LAPSED} AND sequence IS NULL ORDER BY +seq`;
 
-export const userDataOf = (db: GroupDatabase): Omit<UserDataStore, 'publish'> => ({
+export const userDataOf = (
+  db: GroupDatabase,
+): Omit<UserDataStore, 'publish' | 'releaseGroupMessages'> => ({
   successors: async () =>
     db.read(() =>
       db.all('SELECT * FROM successors ORDER BY row, peer_id').map((row) => ({

@@ -35,11 +35,11 @@ async function backUpBob({ bob, folder, peers, run }) {
   cpSync(groups, folder.file('backup'), { recursive: true });
   await run(peers);
 
-  return async () => {
+  return async (ms = 12_000) => {
     await bob.restore(true);
     rmSync(groups, { recursive: true });
     cpSync(folder.file('backup'), groups, { recursive: true });
-    await run(peers);
+    await run(peers, ms);
   };
 }
 
@@ -86,13 +86,76 @@ describe('a restored member', { tags: ['slow'] }, () => {
     await inSteps(
       at,
       () => change(bob, 'rotate', eve),
-      restore,
+      async () => {
+        // The restored member's own requests are lost.
+        at.relay.loses = ({ header }) => header.kind === 'direct';
+        await restore();
+        at.relay.loses = () => false;
+      },
       () => say(at[writer], 'first'),
       () => say(bob, 'secret'),
       () => say(eve, 'outside'),
     );
     expect(await heard(eve)).not.toContain('secret');
     expect(await heard(bob)).not.toContain('outside');
+  });
+
+  it.each([false, true])(
+    'learns of an exclusion before it sends (new contact key: %s)',
+    async (hasNewKey) => {
+      await using at = await joined('eve');
+      const [ann, bob, eve] = at.peers;
+      const restore = await backUpBob(at);
+      await inSteps(at, () => change(ann, 'rotate', eve));
+      if (hasNewKey) await inSteps(at, () => ann.api.rotateKey());
+
+      await restore(0);
+      await say(bob, 'secret');
+      await at.run(at.peers, 12_000);
+      expect([await heard(ann), await heard(eve)]).toEqual([['secret'], []]);
+      expect(await bob.api.deadLetters()).toMatchObject([
+        { recipient: eve.own.peerId, code: 'MESH_ERR_PEER_GROUP' },
+      ]);
+    },
+  );
+
+  it('sends to members who do not answer, even if it restarts while it waits', async () => {
+    await using at = await joined('eve');
+    const [ann, bob, eve] = at.peers;
+    const restore = await backUpBob(at);
+    await restore(0);
+    await say(bob, 'report');
+    await at.run([]);
+    await at.run([bob], 12_000);
+    await at.run([ann, eve], 70_000);
+    expect([await heard(ann), await heard(eve)]).toEqual([['report'], ['report']]);
+  });
+
+  it("yields what a contact's new key wrote while it was down", async () => {
+    await using at = await joined();
+    const restore = await backUpBob(at);
+    await inSteps(at, () => at.ann.api.rotateKey());
+    at.bob.kill();
+    await say(at.ann, 'report');
+    await at.run([at.ann]);
+    await restore();
+    expect(trusted(at.bob).filter((text) => text === 'report')).toHaveLength(1);
+  });
+
+  it('learns that an excluded member is back, although the key has changed since', async () => {
+    await using at = await joined('eve');
+    const [ann, bob, eve] = at.peers;
+    await change(ann, 'rotate', eve);
+    const restore = await backUpBob(at);
+    await inSteps(
+      at,
+      () => change(ann, 'invite', eve),
+      () => change(ann, 'rotate'),
+      restore,
+      () => say(ann, 'first'),
+      () => say(eve, 'back'),
+    );
+    expect(await heard(bob)).toEqual(['first', 'back']);
   });
 
   it('asks for the key once it recognizes an author who has changed keys', async () => {
@@ -187,6 +250,21 @@ describe('an excluded member', { tags: ['slow'] }, () => {
     await say(eve, 'back');
     await at.run(at.peers);
     for (const peer of [ann, bob]) expect(await heard(peer)).toContain('back');
+  });
+
+  it.each(['delayed', 'renewed'])('stays invited if its earlier exclusion is %s', async (how) => {
+    await using at = await joined('eve');
+    const [ann, bob, eve] = at.peers;
+    at.relay.loses = ({ header }) => header.kind === 'direct';
+    await inSteps(at, () => change(ann, 'rotate', eve));
+    const expiredMs = at.clock.now() + 7 * 24 * 60 * 60_000;
+    at.relay.loses = () => false;
+    await inSteps(at, () => change(ann, 'invite', eve));
+
+    if (how === 'renewed') await at.run([], expiredMs - at.clock.now());
+    await at.run(at.peers, 3 * 60_000);
+    await inSteps(at, () => say(eve, 'back'));
+    expect([await heard(ann), await heard(bob)]).toEqual([['back'], ['back']]);
   });
 
   it.each([1, 2])('stays out if an offline member makes %i new keys', async (count) => {

@@ -1,0 +1,79 @@
+/** A restored peer has forgotten the exclusions and key changes since its backup, so it asks for them. */
+import { hash } from 'node:crypto';
+import { SYNC_ID, inboxId } from '../../../actors/gossip/paths.ts';
+import type { GossipPorts } from '../../../actors/gossip/ports/services.ts';
+import { INBOX_BATCH_MAX } from '../../../machines/gossip/session-limits.ts';
+import { pause } from '../../../machines/kernel/clock.ts';
+import { exclusionTest, sendToAll } from './group-api.ts';
+import { groupsIn, requestText } from './groups.ts';
+import type { PeerApi } from './peer-control.ts';
+import type { RowParts } from './rows.ts';
+
+/** Members who are online answer within this time. The first answer may be an excluded member's. */
+const ANSWER_MS = 10_000;
+/** Answers may queue behind a backlog at the relay. All waits together still fit in one sync round. */
+const WAITS_MAX = 4;
+/** A stop waits for at most one poll. */
+const POLL_MS = 250;
+
+type Ports = Pick<GossipPorts, 'clock' | 'tree' | 'root' | 'inboxes'>;
+
+/**
+ * Group messages stay in the outbox until this has ended, even with an error. After an abort, the next
+ * start continues.
+ */
+export async function catchUpAfterRestore(
+  parts: RowParts,
+  ports: Ports,
+  api: Pick<PeerApi, 'send'>,
+  signal?: AbortSignal,
+): Promise<void> {
+  const { store } = parts;
+  const restoredAtMs = await store.mark('restored');
+  if (restoredAtMs === 0) return;
+
+  const waitWhile = async (holds: () => boolean | Promise<boolean>): Promise<void> => {
+    while (!signal?.aborted && (await holds())) await pause(ports.clock, POLL_MS);
+  };
+
+  try {
+    const requests = await askMembers(parts, api, restoredAtMs);
+    // Without a relay, no message can leave anyway. The requests expire after a week.
+    await waitWhile(async () => {
+      const deliveries = await store.deliveries(requests);
+      return deliveries.length > 0 && deliveries.every(({ state }) => state === 'waiting');
+    });
+    if (!signal?.aborted) await queryContacts(parts, ports);
+    if (requests.length === 0) return;
+
+    for (let waits = 0; waits < WAITS_MAX; waits++) {
+      const rowBefore = await store.lastRow();
+      const endMs = ports.clock.monotonicNow() + ANSWER_MS;
+      await waitWhile(() => ports.clock.monotonicNow() < endMs);
+      if ((await store.lastRow()) - rowBefore < INBOX_BATCH_MAX) break;
+    }
+  } finally {
+    if (!signal?.aborted) await store.releaseGroupMessages(await exclusionTest(parts));
+  }
+}
+
+/** Returns the IDs of the requests. In a group of two, nobody could report an exclusion. */
+async function askMembers(parts: RowParts, api: Pick<PeerApi, 'send'>, restoredAtMs: number) {
+  const ids: string[] = [];
+  const send = async (to: string, text: string): Promise<void> => {
+    const sent = await api.send({ to, text, id: hash('sha256', `${to} ${restoredAtMs} ${text}`) });
+    ids.push(sent.id);
+  };
+  for (const group of groupsIn(parts.paths.groups))
+    if (group.members.length > 1 || group.excluded?.length)
+      await sendToAll(parts, group, requestText(group, parts.own.publicKey), send);
+  return ids;
+}
+
+/** A contact that is queried under a former key answers with its key change. */
+async function queryContacts({ store }: RowParts, { tree, root, inboxes }: Ports): Promise<void> {
+  for (const { peerId } of await store.peers())
+    tree.send(`${root}/${SYNC_ID}`, { type: 'peer.heard', peer: peerId });
+  for (const index of inboxes.keys())
+    tree.send(`${root}/${inboxId(index)}`, { type: 'relay.woke' });
+}
