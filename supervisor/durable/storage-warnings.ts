@@ -63,6 +63,11 @@ export class StorageWarnings {
         );
   }
 
+  newFields(path: string, problems: readonly string[]): void {
+    for (const problem of problems)
+      this.once(problem, `Check ${path}, ${problem}. To set such fields, use \`migrate\`.`);
+  }
+
   reusedId(path: string, id: string, type: string): void {
     this.#reusedIds.warn(
       `${type} ${path} ${id}`,

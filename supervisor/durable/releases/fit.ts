@@ -26,7 +26,14 @@ import {
   type Wait,
 } from './chart.ts';
 import { INIT, needsEvent } from './eventless.ts';
-import { UNSPAWNED, newFields, withFixedNames, type Fields } from './new-fields.ts';
+import {
+  initialFields,
+  inputFrom,
+  withoutActors,
+  type Fields,
+  type InitialField,
+  type Origin,
+} from './new-fields.ts';
 import { releaseOf } from './release.ts';
 import { entryOf, renamedOf, type Renamed } from './renamed.ts';
 import { isMachine } from '../../xstate/shape.ts';
@@ -45,6 +52,8 @@ interface FitChange {
 export interface Fitted {
   readonly record: DurableRecord;
   readonly changes: readonly FitChange[];
+  /** Describes the new context fields that may not have their initial values. */
+  readonly warnings?: readonly string[];
   /**
    * The new ID path of each surviving child, keyed by its old IDs joined with `/`. Absent if
    * nothing was fitted.
@@ -74,6 +83,7 @@ export interface SavedMachine {
   readonly status: string;
   readonly value: StateValue;
   readonly context?: object;
+  readonly origin?: Origin;
   readonly historyValue?: History;
   readonly children?: Readonly<Record<string, SavedChild>>;
 }
@@ -101,6 +111,7 @@ interface OldWait {
 interface Result extends FitOptions {
   readonly stored: DurableRecord;
   readonly changes: FitChange[];
+  readonly warnings: Set<string>;
   /** The waits that are running or completed. All others start. */
   readonly waits: Set<string>;
   /** The new form of each surviving deadline. */
@@ -119,8 +130,8 @@ interface FitTarget {
   /** The machine's old and new ID paths. */
   readonly from: readonly string[];
   readonly to: readonly string[];
-  /** `unstored` replaces the input of a spawned child, or the event that began an invocation. */
-  readonly input: (unstored?: unknown) => unknown;
+  /** The input as this release computes it. It is undefined for a spawned child. */
+  readonly input: () => unknown;
 }
 
 const CHILD_EVENT = /^(xstate\.(?:done\.actor|error\.actor|snapshot)\.)(.*)/s;
@@ -145,6 +156,7 @@ export function fit(
     ...options,
     stored,
     changes: [],
+    warnings: new Set(),
     waits: new Set(),
     deadlines: new Map(),
     mail: [],
@@ -167,7 +179,8 @@ export function fit(
   const { changes, mail } = result;
   const waits = [...result.waits];
   const release = releaseOf(machine) as string;
-  return { record: { ...stored, snapshot, release, waits, deadlines, mail }, changes, addresses };
+  const record = { ...stored, snapshot, release, waits, deadlines, mail };
+  return { record, changes, warnings: [...result.warnings], addresses };
 }
 
 class MachineFit {
@@ -543,62 +556,87 @@ class MachineFit {
     // Every fingerprint covers the context fields of the top machine.
     if (isUpgrade && stored.release !== undefined && this.#target.to.length === 0) return {};
 
-    const { to, input } = this.#target;
-    const initial = to.length === 0 ? this.#initialContext(input) : this.#newFieldsOfChild();
+    const fields = this.#initialFields().map(({ name, value: initial, isNew }) => {
+      const value = isNew ? withoutActors(initial, [NO_ACTOR, this.#self]) : initial;
+      return { name, value, lacksActor: !Object.is(value, initial) };
+    });
+    const lacking = fields.filter(({ lacksActor }) => lacksActor).map(({ name }) => name);
+    if (lacking.length > 0)
+      this.#warn(
+        `its new context fields (${lacking.join(', ')}) lack their actors, because resuming spawns nothing`,
+      );
+
     return Object.fromEntries(
-      Object.entries(initial ?? {}).filter(
-        ([name, value]) =>
-          value !== undefined &&
-          value !== this.#self &&
-          !Number.isNaN(value) &&
-          !this.#needsSpawn(name, value),
-      ),
+      fields
+        .filter(({ value }) => value !== undefined && !Number.isNaN(value))
+        .map(({ name, value }) => [name, value]),
     );
   }
 
-  /** Refuses a new field that holds a child, because resuming spawns nothing. */
-  #needsSpawn(name: string, value: unknown): boolean {
-    const { context = {}, status } = this.#target.saved;
-    if (name in context) return false;
-
-    const refs: object[] = [];
-    withRefs(value, (ref) => (refs.push(ref), ref));
-    if (!refs.includes(UNSPAWNED)) return false;
-
-    const { isUpgrade, stored } = this.#result;
-    if (status === 'active' && !isUpgrade && stored.release !== undefined)
-      this.#ambiguous(
-        `the new context field ${name} spawns an actor, so use \`invoke\`, or set the field in \`migrate\``,
-      );
-    return true;
+  #warn(problem: string): void {
+    if (this.#target.saved.status === 'active' && !this.#result.isUpgrade)
+      this.#result.warnings.add(`machine ${this.#machine.id}: ${problem}`);
   }
 
-  #newFieldsOfChild(): Fields | undefined {
-    const { input, saved } = this.#target;
-    const fieldsFor = (inputOf: (unstored: unknown) => unknown) =>
-      newFields((unstored) => this.#initialContext(() => inputOf(unstored)), saved.context ?? {});
-    // An invocation's `input` may reject every event but the real one.
-    const fields = fieldsFor(input) ?? fieldsFor((unstored) => unstored);
+  #initialFields(): InitialField[] {
+    const { context } = this.#machine.config as { readonly context?: unknown };
+    const stored = this.#target.saved.context;
+    if (typeof context !== 'function') return initialFields(() => context as Fields, stored);
 
-    if (fields?.unknown.length && saved.status === 'active' && !this.#result.isUpgrade)
-      this.#ambiguous(
-        `its input is not stored, so \`migrate\` must add ${fields.unknown.join(', ')} to its context`,
+    for (const { input, isOriginal } of this.#inputs())
+      try {
+        const value = input();
+        let isExact = true;
+        const args = {
+          self: this.#self,
+          spawn: () => NO_ACTOR,
+          get input(): unknown {
+            isExact = isOriginal;
+            return value;
+          },
+        };
+        const fields = initialFields(() => context(args) as Fields, stored);
+        const names = fields.flatMap(({ name, isNew }) => (isNew ? [name] : [])).join(', ');
+        if (names && !isExact)
+          this.#warn(
+            `its new context fields (${names}) are computed without its whole input, which is not stored`,
+          );
+        return fields;
+      } catch {
+        // The context needs more than this input. The error may quote user data, so it is not logged.
+      }
+
+    // Some callers do not know the input of the top machine.
+    if (this.#target.to.length > 0)
+      this.#warn(
+        'it gets no new context fields, because its `context` function throws with the available input',
       );
-    return fields?.values;
+    return [];
   }
 
-  #initialContext(input: () => unknown): Fields | undefined {
-    const { context = {} } = this.#machine.config as { readonly context?: unknown };
-    if (typeof context !== 'function') return context as Fields;
+  /** The inputs to try, best first. An empty one still gives the fields that do not depend on it. */
+  #inputs(): { readonly input: () => unknown; readonly isOriginal: boolean }[] {
+    const { to, input, saved } = this.#target;
+    if (to.length === 0) return [{ input, isOriginal: true }];
 
+    const { origin, context } = saved;
+    const fallbacks = [
+      { input, isOriginal: false },
+      { input: () => ({}), isOriginal: false },
+    ];
+    if (!origin) return fallbacks;
+
+    let current: unknown;
     try {
-      // Do not spawn actors just to read the defaults.
-      const args = { input: input(), self: this.#self, spawn: () => UNSPAWNED };
-      return withFixedNames(() => context(args) as Fields, this.#target.saved.context);
+      current = input();
     } catch {
-      // The context needs more than this input.
-      return undefined;
+      // The invocation's `input` needs the event that entered its state.
     }
+    const stored = {
+      input: () => inputFrom(origin, current, context),
+      isOriginal: !origin.omitted,
+    };
+    return [stored, ...fallbacks];
   }
 
   #moveDeadlines(): void {
@@ -682,10 +720,7 @@ class MachineFit {
           machine: logic,
           before: before.children?.[old]?.snapshot ?? child.snapshot,
           saved: child.snapshot,
-          input: (unstored) =>
-            invocation
-              ? evaluate(invocation.input, context, { event: unstored, self: this.#self })
-              : unstored,
+          input: () => evaluate(invocation?.input, context, { self: this.#self }),
         }).run()
       : child.snapshot;
 

@@ -1,143 +1,150 @@
-/**
- * Finds the initial values of a child machine's new context fields. A child's input is not stored, so
- * its context function runs with stand-ins, which show the fields that depend on the input.
- */
+/** Stores a child machine's input, and computes the context fields that a later release adds. */
+import { withoutCredentials } from '../../../machines/kernel/secrets.ts';
+import type { ActorInternals } from '../../xstate/shape.ts';
+import { escaped, type Replacer } from '../placeholders.ts';
+import { plainJsonOf } from '../plain-json.ts';
+import { RECORD_KEYS_MAX, Verbatim, isPlainObject } from '../verbatim.ts';
 
 export type Fields = Readonly<Record<string, unknown>>;
 
-/** Computes the initial context from a value that was not stored. Returns undefined if that throws. */
-type Initialize = (unstored: unknown) => Fields | undefined;
-
-interface NewFields {
-  readonly values: Fields;
-  /** The new fields that only the real input could give. */
-  readonly unknown: readonly string[];
+/** The `origin` field of a child machine's stored snapshot. XState and version 0.4.0 ignore it. */
+export interface Origin {
+  readonly input?: unknown;
+  /** The fields of the input that are large, look like credentials or are not plain data. */
+  readonly omitted?: readonly string[];
 }
 
-/** What `spawn` returns when an initial context is computed without an actor. */
-export const UNSPAWNED = { xstate$$type: 1 };
+export interface InitialField {
+  readonly name: string;
+  readonly value: unknown;
+  /** Whether the stored context lacks the field. */
+  readonly isNew: boolean;
+}
 
-/** A stand-in converts to one of these. They are small, because one may become the length of a list. */
-const LOW = 0;
-const HIGH = 5_000;
+interface WrittenOrigin {
+  readonly json: Verbatim;
+  readonly chars: number;
+}
 
-/** An optional part of the input counts as absent, because the old release rarely knew it. */
-export function newFields(initialize: Initialize, stored: object): NewFields | undefined {
-  const readKeys = new Set<PropertyKey>();
-  const low = initialize(standIn(LOW, (key) => (readKeys.add(key), false)));
-  if (low && Object.keys(low).every((name) => name in stored)) return { values: {}, unknown: [] };
+/** Every commit writes the inputs again, so they are limited for each child and for each record. */
+const INPUT_CHARS_MAX = 1024;
+export const ORIGINS_CHARS_MAX = 64 * 1024;
 
-  const high = initialize(standIn(HIGH));
-  // A time or a random ID differs even for the same input.
-  const lowAgain = initialize(standIn(LOW));
-  const initial = initialize(undefined) ?? withLeastInput(initialize, readKeys);
-  if (!initial) return undefined;
+const origins = new WeakMap<ActorInternals, WrittenOrigin | undefined>();
 
-  // A context often repeats its input, so the stored one tends to take the original branch.
-  const variants = [low, high, initialize(copyOf(stored))];
-  const foreign = ofOtherBranch(initial, stored, variants);
+const isFields = (value: unknown): value is Fields =>
+  typeof value === 'object' && value !== null && isPlainObject(value);
 
-  const values: Record<string, unknown> = {};
-  const unknown: string[] = [];
-  for (const [name, value] of Object.entries(initial)) {
-    if (name in stored || value === undefined || foreign.includes(name)) continue;
-    const lowText = textOf(low?.[name]);
-    const isComputed = lowText !== textOf(high?.[name]) && lowText === textOf(lowAgain?.[name]);
-    const needsInput = isComputed && !hasFallback(initialize, name);
-    const isUnknown = needsInput || textOf(value).includes(NOT_DATA);
+/** Returns a child machine's origin in its stored form, which is computed only once. */
+export function originOf(child: ActorInternals, refs: Replacer): WrittenOrigin | undefined {
+  if (origins.has(child)) return origins.get(child);
 
-    // The real input may not have given this field, so its absence must not suspend the actor.
-    const isOptional = variants.some((variant) => variant && !(name in variant));
-    if (isOptional && (isUnknown || textOf(value).includes(JSON.stringify(UNSPAWNED)))) continue;
+  const { snapshot } = child.options as { readonly snapshot?: { readonly origin?: Origin } };
+  const origin = snapshot ? snapshot.origin : newOrigin(child, refs);
+  // Only a field named `context` keeps its undefined properties.
+  const text = origin && plainJsonOf({ context: origin });
+  const written = text
+    ? { json: new Verbatim((JSON.parse(text) as Fields)['context']), chars: text.length }
+    : undefined;
+  origins.set(child, written);
+  return written;
+}
 
-    if (isUnknown) unknown.push(name);
-    else values[name] = value;
+function newOrigin({ options }: ActorInternals, refs: Replacer): Origin | undefined {
+  const { input } = options as Origin;
+  if (input === undefined) return {};
+  if (!isFields(input) || Object.keys(input).length > RECORD_KEYS_MAX)
+    return storable({ input }, 'input', INPUT_CHARS_MAX, refs)?.field;
+
+  let kept = {};
+  const omitted: string[] = [];
+  let charsLeft = INPUT_CHARS_MAX;
+  for (const name of Object.keys(input)) {
+    const stored = storable(input, name, charsLeft, refs);
+    if (!stored) omitted.push(name);
+    kept = { ...kept, ...stored?.field };
+    charsLeft -= stored?.chars ?? 0;
   }
-  return { values, unknown };
+  return omitted.length > 0 ? { input: kept, omitted } : { input: kept };
+}
+
+/** Returns an object with only this field, unless the field must be omitted. */
+function storable(fields: Fields, name: string, charsMax: number, refs: Replacer) {
+  try {
+    if (roomAfter(fields[name], charsMax) < 0) return undefined;
+    const field = escaped({ [name]: fields[name] }, 'other', refs);
+    const text = plainJsonOf(field);
+    if (text === undefined || text.length > charsMax) return undefined;
+
+    // The entries of a `Map` have a comma between name and value.
+    const named = text.replaceAll(/(\["[^"]*"),/g, '$1:');
+    return withoutCredentials(named) === named ? { field, chars: text.length } : undefined;
+  } catch {
+    // A getter has thrown, which must not fail the commit.
+    return undefined;
+  }
+}
+
+/** Subtracts a low estimate of the value's size. It stops below zero, so a large value costs little. */
+function roomAfter(value: unknown, chars: number): number {
+  if (typeof value === 'string') return chars - value.length - 2;
+  const isList = Array.isArray(value) || value instanceof Map || value instanceof Set;
+  if (!isList && !isFields(value)) return chars - 1;
+
+  let left = chars - 2;
+  for (const item of isList ? value : Object.values(value)) {
+    if (left < 0) break;
+    left = roomAfter(item, left);
+  }
+  return left;
 }
 
 /**
- * Lists the fields that only some inputs give, if the stored context has none of them and has other
- * fields instead. They are not new: the real input took another branch.
+ * Returns a copy of the stored input, with the fields that only the `current` input of its invocation
+ * has. An omitted field that is still missing comes from the context field of the same name.
  */
-function ofOtherBranch(
-  initial: Fields,
-  stored: object,
-  variants: readonly (Fields | undefined)[],
-): string[] {
-  if (Object.keys(stored).every((name) => name in initial)) return [];
-  return variants.flatMap((variant) => {
-    const lacking = Object.keys(initial).filter((name) => variant && !(name in variant));
-    return lacking.some((name) => name in stored) ? [] : lacking;
-  });
+export function inputFrom({ input, omitted = [] }: Origin, current: unknown, context: object = {}) {
+  const known = input === undefined ? current : filled(structuredClone(input), current);
+  const namesakes = Object.entries(context).filter(([name]) => omitted.includes(name));
+  return filled(known, structuredClone(Object.fromEntries(namesakes)));
 }
 
-/** Computes a context without the new names that differ from call to call, such as random IDs. */
-export function withFixedNames(initialize: () => Fields, stored: object = {}): Fields {
-  const fields = initialize();
-  if (Object.keys(fields).every((name) => name in stored)) return fields;
-
-  const again = initialize();
-  return Object.fromEntries(Object.entries(fields).filter(([name]) => name in again));
+function filled(value: unknown, defaults: unknown): unknown {
+  if (!isFields(value) || !isFields(defaults)) return value;
+  const own = Object.entries(value).map(([name, field]) => [name, filled(field, defaults[name])]);
+  return { ...defaults, ...Object.fromEntries(own) };
 }
 
-/** Whether a field replaces a missing input, as `(input.seconds ?? 30) * 1000` does. */
-function hasFallback(initialize: Initialize, name: string): boolean {
-  const text = textOf(initialize({})?.[name]);
-  // This stand-in computes like `undefined`, but does not trigger a fallback.
-  const withoutFallback = textOf(initialize(standIn(undefined))?.[name]);
-  return text !== withoutFallback && !/undefined|null|NaN/.test(text);
+/** Lists the fields of an initial context, except for new names that differ in each call. */
+export function initialFields(
+  initialize: () => Fields | undefined,
+  stored: object = {},
+): InitialField[] {
+  const fields = Object.entries(initialize() ?? {}).map(([name, value]) => ({
+    name,
+    value,
+    isNew: !Object.hasOwn(stored, name),
+  }));
+  if (!fields.some(({ isNew }) => isNew)) return fields;
+
+  const again = initialize() ?? {};
+  return fields.filter(({ name }) => name in again);
 }
 
-/** Leaves out each part of the input that the function can do without. */
-function withLeastInput(initialize: Initialize, keys: Iterable<PropertyKey>): Fields | undefined {
-  const absent = new Set<PropertyKey>();
-  const input = standIn(LOW, (key) => absent.has(key));
-  for (const key of keys) {
-    absent.add(key);
-    if (!initialize(input)) absent.delete(key);
-  }
-  // A schema may reject a stand-in, but accept an empty object.
-  return initialize(input) ?? initialize({});
-}
+/**
+ * Clears the `actors` in a value, and each list that has one, because a stored list has no gaps.
+ * Returns the same value if it has none.
+ */
+export function withoutActors(value: unknown, actors: readonly unknown[]): unknown {
+  const hasNone = (item: unknown): boolean => Object.is(withoutActors(item, actors), item);
+  if (actors.includes(value)) return undefined;
+  if (Array.isArray(value) || value instanceof Map || value instanceof Set)
+    return [...value].every(hasNone) ? value : undefined;
+  if (!isFields(value)) return value;
 
-/** Ends a loop such as `while (input.queue.pop())`. */
-const READS_MAX = 10_000;
-
-/** Returns a value that allows any use. */
-function standIn(number: number | undefined, isAbsent?: (key: PropertyKey) => boolean): unknown {
-  let reads = 0;
-  const read = (key: PropertyKey): unknown => {
-    if (++reads > READS_MAX) throw new RangeError('A loop over a stand-in does not end.');
-    if (key === Symbol.toPrimitive) return () => number;
-    return key === Symbol.iterator ? () => [part].values() : part;
-  };
-
-  const part: unknown = new Proxy(() => part, { get: (_, key) => read(key) });
-  return new Proxy(() => part, { get: (_, key) => (isAbsent?.(key) ? undefined : read(key)) });
-}
-
-/** A context function may change its input. */
-function copyOf(stored: object): object {
-  try {
-    return structuredClone(stored);
-  } catch {
-    // `migrate` has added something that is not data.
-    return {};
-  }
-}
-
-const NOT_DATA = '(mesh.notData)';
-
-function textOf(value: unknown): string {
-  try {
-    return JSON.stringify([value], (_, item: unknown) => {
-      if (item instanceof Map || item instanceof Set) return [...item];
-      if (typeof item === 'bigint') return String(item);
-      return typeof item === 'function' ? NOT_DATA : item;
-    });
-  } catch {
-    // The value has a cycle.
-    return NOT_DATA;
-  }
+  const entries = Object.entries(value).map(
+    ([name, field]) => [name, withoutActors(field, actors)] as const,
+  );
+  const isSame = entries.every(([name, field]) => Object.is(field, value[name]));
+  return isSame ? value : Object.fromEntries(entries);
 }

@@ -19,6 +19,7 @@ import {
   fromPlainJson,
 } from '../../../../supervisor/durable/plain-json.ts';
 import { fieldsIn, type DurableRecord } from '../../../../supervisor/durable/record.ts';
+import type { SavedMachine } from '../../../../supervisor/durable/releases/fit.ts';
 import { restoreClasses } from '../../../../supervisor/durable/stored-errors.ts';
 import { familyOf } from '../../../../supervisor/durable/releases/chart.ts';
 import { pathOfRef } from '../../../../supervisor/durable/stored-refs.ts';
@@ -263,5 +264,14 @@ function withDueTimes(text: string, dueAt: (index: number) => number, fields = {
     dueAtMs: dueAt(at),
     leftMs: dueAt(at),
   }));
+  forgetInputs(record.snapshot as SavedMachine);
   return JSON.stringify({ ...record, savedAtMs: 0, deadlines, ...fields });
+}
+
+/** Only a later release reads a child machine's input, so it must not tell two states apart. */
+function forgetInputs({ children = {} }: SavedMachine): void {
+  for (const { snapshot } of Object.values(children)) {
+    if ('value' in snapshot) Reflect.deleteProperty(snapshot, 'origin');
+    forgetInputs(snapshot);
+  }
 }

@@ -5,6 +5,11 @@
  */
 import type { AnyStateMachine, StateValue } from 'xstate';
 import { CodedError, errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import {
+  initialFields,
+  inputFrom,
+  type Fields,
+} from '../../../../supervisor/durable/releases/new-fields.ts';
 import { fitRecord } from '../../../../supervisor/durable/releases/fit-record.ts';
 import { readRecord, type DurableRecord } from '../../../../supervisor/durable/record.ts';
 import { leavesOf, logicOf, nodeAt } from '../../../../supervisor/durable/releases/chart.ts';
@@ -91,7 +96,7 @@ export interface ReleaseCheck {
   /** Whether every finding is accepted. */
   readonly isOk: boolean;
   readonly findings: readonly Finding[];
-  /** The context fields that stored actors have and a new actor lacks. They do not affect `isOk`. */
+  /** The context fields in which stored actors differ from a new actor. They do not affect `isOk`. */
   readonly warnings: readonly Pick<Finding, 'what' | 'stored' | 'sample'>[];
   /** The leaf states of the old machine that the records are in. */
   readonly states: readonly SavedState[];
@@ -211,8 +216,12 @@ export class Check {
       });
       if (record instanceof CodedError) throw record;
       const fitted = fitRecord('a record', { record, text }, { logic: machine, resume, input });
-      if (path !== undefined)
-        this.#warnOfFields(path, machine, fitted.record.snapshot as SavedMachine, input);
+      if (path !== undefined) {
+        const saved = fitted.record.snapshot as SavedMachine;
+        this.#warnOfFields(path, machine, saved, input);
+        for (const what of fitted.warnings ?? unnoticedFields(machine, saved, input))
+          this.#warn(path, what);
+      }
       if (isFinished) {
         this.#counts[path === undefined ? 'reachable' : 'stored']++;
         return [];
@@ -238,6 +247,12 @@ export class Check {
     }
   }
 
+  #warn(path: string, what: string): void {
+    const { stored = 0, sample = path } = this.#warnings.get(what) ?? {};
+    if (stored > 0 || this.#warnings.size < FINDINGS_MAX)
+      this.#warnings.set(what, { what, stored: stored + 1, sample });
+  }
+
   /** A renamed field keeps its stored value under the old name, where the new code does not look. */
   #warnOfFields(
     path: string,
@@ -249,15 +264,15 @@ export class Check {
     for (const [field, value] of Object.entries(saved.context ?? {})) {
       if (!initial || value === undefined || Object.hasOwn(initial, field)) continue;
       const what = `machine ${machine.id}: the stored context field ${field} is not in its initial context`;
-      const { stored = 0, sample = path } = this.#warnings.get(what) ?? {};
-      if (stored > 0 || this.#warnings.size < FINDINGS_MAX)
-        this.#warnings.set(what, { what, stored: stored + 1, sample });
+      this.#warn(path, what);
     }
 
     for (const { src, snapshot } of Object.values(saved.children ?? {})) {
       const logic = logicOf(machine, src);
-      // A child's input is not stored. Its context usually has the same fields.
-      if (isMachine(logic)) this.#warnOfFields(path, logic, snapshot, () => snapshot.context);
+      const { origin, context } = snapshot;
+      // A child's context usually has the same fields as an input that is not stored.
+      const childInput = () => (origin ? inputFrom(origin, undefined, context) : context);
+      if (isMachine(logic)) this.#warnOfFields(path, logic, snapshot, childInput);
     }
   }
 
@@ -370,6 +385,32 @@ export class Check {
 }
 
 /** Returns undefined if the context cannot be built from this input alone. */
+/** A field from a helper or a spread leaves the fingerprint unchanged, so the record is not fitted. */
+function unnoticedFields(
+  machine: AnyStateMachine,
+  saved: SavedMachine,
+  input?: () => unknown,
+): string[] {
+  if (saved.status !== 'active') return [];
+  const own = initialFields(
+    () => input && (initialContext(machine, input) as Fields),
+    saved.context,
+  )
+    .filter(({ value, isNew }) => isNew && value !== undefined)
+    .map(
+      ({ name }) =>
+        `machine ${machine.id}: stored actors get the context field ${name} only with a higher version and \`migrate\``,
+    );
+
+  const below = Object.values(saved.children ?? {}).flatMap(({ src, snapshot }) => {
+    const logic = logicOf(machine, src);
+    const { origin, context } = snapshot;
+    const childInput = origin && (() => inputFrom(origin, undefined, context));
+    return isMachine(logic) ? unnoticedFields(logic, snapshot, childInput) : [];
+  });
+  return [...new Set([...own, ...below])];
+}
+
 function initialContext(machine: AnyStateMachine, input: () => unknown): object | undefined {
   const { context } = machine.config as { readonly context?: unknown };
   try {

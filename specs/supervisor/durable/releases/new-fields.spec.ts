@@ -1,13 +1,20 @@
 import { describe, expect, it } from 'vitest';
-import { assign, spawnChild } from 'xstate';
+import { assign, sendTo, spawnChild } from 'xstate';
 import { startTestTree } from '../../../../runtime/library/testing/index.ts';
-import { ACTOR, machineOf, releases, wrapped } from '../../../support/durable/family.ts';
+import { Check } from '../../../../runtime/library/testing/releases/check-release.ts';
+import { ACTOR, log, machineOf, releases, wrapped } from '../../../support/durable/family.ts';
 
 const given = { job: 'cat', size: 1080, profile: { codec: 'av1' }, parts: [1, 2] };
 const options = {
   id: 'kid',
   input: ({ event: { job, size, profile, parts } }) => ({ job, size, profile, parts }),
 };
+
+function withWarnings(kind) {
+  const warnings = [];
+  const logger = ({ level, message }) => level === 'warn' && warnings.push(message);
+  return Object.assign(releases(kind, { logger }), { warnings });
+}
 
 it('initializes a new field of a machine that reads its key', async () => {
   await using app = releases('keyed');
@@ -79,28 +86,118 @@ describe.each([
   });
 
   it.each([
-    ({ input }) => ({ added: `${input.job}.mp4` }),
-    ({ input }) => ({ added: input.size > 720 }),
-    ({ input }) => ({ added: `${input.job}.${input.format ?? 'mp4'}` }),
-    ({ input }) => ({ added: input.profile.codec }),
-    ({ input }) => ({ added: new Set(input.parts.map(String)) }),
-  ])('is not made up from a missing input: %#', async (context) => {
-    await expect(contextAfter(context)).rejects.toMatchObject({
-      code: 'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED',
-      message: expect.stringContaining('added'),
-    });
+    ({ input }) => ({ file: `${input.job}.${input.format ?? 'mp4'}`, size: input.size ?? 720 }),
+    ({ input }) => ({ isHd: input.size > 720, parts: new Set(input.parts.map(String)) }),
+    ({ input }) => {
+      if (typeof input.size !== 'number') throw new TypeError('size');
+      return { retries: 0 };
+    },
+  ])('is computed from the original input: %#', async (context) => {
+    expect(await contextAfter(context, {})).toEqual(context({ input: given }));
   });
 });
 
+describe("a child machine's input", () => {
+  const parentOf = (input, context, count = 1) =>
+    machineOf(
+      {
+        entry: Array.from({ length: count }, (_, id) => spawnChild('kid', { id: `${id}`, input })),
+        on: { hello: { actions: log() } },
+      },
+      { kid: machineOf({ context, on: { greet: { actions: greet } } }) },
+    );
+  const greet = sendTo(({ context }) => context.parent, { type: 'hello' });
+  const recordIn = (app) => app.journal.load(ACTOR).record;
+  const contextIn = async (app) => (await app.tree.read(`${ACTOR}//0`)).context;
+
+  it('keeps its dates and refs through restarts', async () => {
+    const original = ({ self }) => ({ at: new Date(5), parent: self });
+    await using app = releases('durable');
+    await app.start(parentOf(original, {}));
+    await app.start(parentOf(original, {}));
+    await app.send(ACTOR, 'write');
+
+    await app.start(parentOf(original, ({ input }) => input));
+    await app.send(`${ACTOR}//0`, 'greet');
+    expect((await contextIn(app)).at).toEqual(new Date(5));
+    expect(await app.logAt(ACTOR)).toEqual(['hello']);
+  });
+
+  it('is stored without secrets, large values and live objects', async () => {
+    const text = 'x'.repeat(1_000_000);
+    const cycle = [];
+    cycle.push(cycle, cycle);
+    const secrets = { auth: { apiKey: 'hunter2' }, url: 'postgres://me:hunter2@db' };
+    const original = { text, cycle, ...secrets, log() {}, socket: new EventTarget(), job: 'cat' };
+    await using app = withWarnings('durable');
+    await app.start(parentOf(original, ({ input }) => ({ text: input.text })));
+    expect(recordIn(app).length).toBeLessThan(1_001_000);
+    expect(recordIn(app).includes('hunter2')).toBe(false);
+
+    await app.start(parentOf(original, ({ input }) => ({ label: input.job + input.text.length })));
+    expect((await contextIn(app)).label).toBe('cat1000000');
+    expect(app.warnings).toEqual([expect.stringContaining('label')]);
+  });
+
+  it('adds a bounded amount to a record with many children', async () => {
+    await using app = releases('durable');
+    await app.start(parentOf({ text: 'x'.repeat(900) }, {}, 150));
+    expect(recordIn(app).length).toBeLessThan(100_000);
+  });
+
+  it('gains the fields that a release adds to an invocation', async () => {
+    const invoking = (input, context) =>
+      machineOf({ invoke: { id: '0', src: 'kid', input } }, { kid: machineOf({ context }) });
+    await using app = withWarnings('durable');
+    await app.start(invoking({ price: { cents: 5 } }, {}));
+
+    await app.start(invoking({ price: { cents: 9, currency: 'EUR' } }, ({ input }) => input.price));
+    expect(await contextIn(app)).toEqual({ cents: 5, currency: 'EUR' });
+    expect(app.warnings).toEqual([]);
+  });
+
+  it.each([
+    [({ input }) => ({ retries: 0, area: input.size ** 2 }), { retries: 0 }],
+    [({ input }) => ({ codec: input.profile.codec }), {}],
+  ])('may be missing from a record, which resumes with a warning: %#', async (context, added) => {
+    await using app = withWarnings('durable');
+    await app.start(parentOf(given, {}));
+    await app.stop();
+    const record = JSON.parse(recordIn(app));
+    delete record.snapshot.children[0].snapshot.origin;
+    app.journal.commit([{ path: ACTOR, record: JSON.stringify(record), ids: [] }]);
+
+    await app.start(parentOf(given, context));
+    expect(await contextIn(app)).toEqual(added);
+    expect(app.warnings).toEqual([expect.stringContaining('input')]);
+  });
+});
+
+it('warns in a release check of a new field that only a helper shows', async () => {
+  const logicOf = (defaults) => machineOf({ context: () => ({ ...defaults }) });
+  await using app = releases('durable');
+  await app.start(logicOf({ amps: 16 }));
+
+  const warningsFor = (options) => {
+    const check = new Check({}, logicOf({ amps: 16, faults: 0 }), options);
+    check.record(ACTOR, app.journal.load(ACTOR).record, () => undefined);
+    return check.result().warnings;
+  };
+  expect(warningsFor({})).toMatchObject([{ what: expect.stringContaining('faults') }]);
+  expect(warningsFor({ version: '2', migrate: (snapshot) => snapshot })).toEqual([]);
+});
+
 describe.each([0, 1])('a machine with %i parents', (depth) => {
-  async function contextAfter(old, current) {
+  async function contextAfter(old, current, warnings = []) {
     const logicOf = (context) =>
       wrapped(machineOf({ context }, { meter: machineOf({}) }), Array(depth).fill('spawn'));
-    await using app = releases('keyed');
+    await using app = withWarnings('keyed');
     await app.start(logicOf(old));
     await app.send(ACTOR, 'create');
 
     await app.start(logicOf(current));
+    await app.send(ACTOR, 'wake');
+    expect(app.warnings).toEqual(warnings);
     return (await app.tree.read(ACTOR + '//kid'.repeat(depth))).context;
   }
 
@@ -121,12 +218,13 @@ describe.each([0, 1])('a machine with %i parents', (depth) => {
     expect(context).toEqual({ '2026-05-01': 0 });
   });
 
-  it('does not resume without the child that a new field would spawn', async () => {
-    const resumed = contextAfter({}, ({ spawn }) => ({ added: [spawn('meter')] }));
-    await expect(resumed).rejects.toMatchObject({
-      code: 'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED',
-      message: expect.stringContaining('added'),
+  it('resumes without the child that a new field would spawn, and warns', async () => {
+    const current = ({ spawn }) => ({
+      list: [spawn('meter')],
+      pool: { first: spawn('meter'), size: 1 },
     });
+    const warnings = [expect.stringContaining('list, pool')];
+    expect(await contextAfter({}, current, warnings)).toEqual({ pool: { size: 1 } });
   });
 });
 

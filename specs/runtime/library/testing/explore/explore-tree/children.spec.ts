@@ -39,6 +39,16 @@ describe('exploreTree with child machines', () => {
     ]);
   });
 
+  it("does not tell states apart by a child's input", async () => {
+    const statesWith = async (input) => {
+      const states = { idle: { on: { '*': 'busy' } }, busy: { invoke: { src: 'kid', input } } };
+      const a = machineOf({ initial: 'idle', states }, { kid: machineOf({}) });
+      const events = [to(ACTOR, 'left'), to(ACTOR, 'right')];
+      return (await exploreTree(specOf('durable', { a }), { events })).states;
+    };
+    expect(await statesWith(({ event }) => event.type)).toBe(await statesWith('same'));
+  });
+
   it('delivers events, replies and mesh.resume to a child, and shows it to invariants', async () => {
     const kid = machineOf({
       on: {
