@@ -2,10 +2,12 @@
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { LimitedWarnings } from '../delivery/warnings.ts';
 import type { Logger } from '../ports.ts';
+import { REPLY_BUILDERS } from '../reply.ts';
 import { isMachine, perform, type CustomAction } from '../xstate/shape.ts';
 import type { DurableActor } from './durable-actor.ts';
 import { familyOf } from './releases/chart.ts';
 import { LOST_CLASS, type LossPolicy } from './stored-errors.ts';
+import { isPlainObject } from './verbatim.ts';
 
 /** The maximum number of subjects that a tree warns about, once each. */
 const SUBJECTS_MAX = 100;
@@ -77,48 +79,86 @@ export class StorageWarnings {
   }
 }
 
-/** The limit per process, because `enqueueActions` can create new functions in every step. */
-const ACTIONS_MAX = 1000;
-/** Only this many values of a large context are compared, from the top down. */
-const VALUES_MAX = 500;
+/** Comparing contexts makes a step about a third slower, so an action that changes none is trusted after a while. */
+const RUNS_CHECKED = 100;
+/** With a large context, an action is trusted sooner: after this many keys and values. */
+const DETAILS_CHECKED = 200_000;
+/** The limit per process, for programs that generate the names of their actions. */
+const ACTIONS_MAX = 10_000;
+/** Deeper nesting is treated as a cycle. */
+const DEPTH_MAX = 200;
 
-const checked = new WeakSet<object>();
-let checks = 0;
+interface CheckBudget {
+  /** Infinite for an action that has changed a context. */
+  detailsLeft: number;
+}
 
-/**
- * Warns about an action that changes the context in place. It runs after the commit, which
- * therefore lacks the change. Only an action's first run is checked, to keep steps cheap.
- */
+const TRUSTED: CheckBudget = { detailsLeft: 0 };
+const byFunction = new WeakMap<object, CheckBudget>();
+/** `enqueueActions` can create new functions in every step, but their source stays the same. */
+const bySource = new Map<string, CheckBudget>();
+
+function budgetOf({ exec, type }: CustomAction): CheckBudget {
+  if (exec === undefined) return TRUSTED;
+  const known = byFunction.get(exec);
+  if (known) return known;
+
+  const source = `${type} ${exec.toString()}`;
+  if (!bySource.has(source) && bySource.size < ACTIONS_MAX && !REPLY_BUILDERS.has(exec))
+    bySource.set(source, { detailsLeft: DETAILS_CHECKED });
+  const budget = bySource.get(source) ?? TRUSTED;
+  byFunction.set(exec, budget);
+  return budget;
+}
+
+/** Runs an action after its commit, and tells the actor if the action changes the context in place. */
 export function performChecked(actor: DurableActor, action: CustomAction): void {
-  const { exec, info, type } = action;
-  if (checks === ACTIONS_MAX || exec === undefined || checked.has(exec)) return perform(action);
-  checked.add(exec);
-  checks++;
+  const budget = budgetOf(action);
+  if (budget.detailsLeft <= 0) return perform(action);
+  if (budget.detailsLeft === Infinity && actor.isChangedInPlace) return perform(action);
 
-  const { context } = info as { context: unknown };
-  const before = valuesIn(context);
+  const { context } = action.info as { context: unknown };
+  const hasParts = actor.splitter !== undefined;
+  const before = detailsOf(context, hasParts);
   perform(action);
-  if (valuesIn(context).some((value, index) => !Object.is(value, before[index])))
-    actor.lossPolicy.onLoss?.(`${actor.tag.machine} context`, [
-      `the changes that the action "${type}" makes without \`assign\``,
-    ]);
+  const after = detailsOf(context, hasParts);
+  budget.detailsLeft -= Math.max(before.length, DETAILS_CHECKED / RUNS_CHECKED);
+  if (after.length === before.length && after.every((detail, at) => Object.is(detail, before[at])))
+    return;
+
+  budget.detailsLeft = Infinity;
+  actor.isChangedInPlace = true;
+  actor.lossPolicy.onLoss?.(`${actor.tag.machine} context`, [
+    `some of the changes that the action "${action.type}" makes without \`assign\`, because it runs after the commit`,
+  ]);
 }
 
-/** Lists the values in a context, and the size of each collection. */
-function valuesIn(context: unknown): unknown[] {
-  const values = [context];
-  for (const value of values) {
-    if (values.length >= VALUES_MAX) break;
-    const items = itemsOf(value);
-    if (items) values.push(items.length, ...items.slice(0, VALUES_MAX));
+/** Lists the keys and values at any depth. Actor refs and the frozen items of parts are not searched. */
+function detailsOf(context: unknown, hasParts: boolean): unknown[] {
+  const details: unknown[] = [];
+  const visit = (value: unknown, depth: number): void => {
+    details.push(value);
+    if (typeof value !== 'object' || value === null || (hasParts && Object.isFrozen(value))) return;
+    if (depth > DEPTH_MAX) throw new RangeError('The context is nested too deeply.');
+
+    if (Array.isArray(value) || value instanceof Set)
+      for (const item of value) visit(item, depth + 1);
+    else if (isPlainObject(value) || Object.getPrototypeOf(value) === null)
+      for (const key in value) {
+        details.push(key);
+        visit((value as Record<string, unknown>)[key], depth + 1);
+      }
+    else if (value instanceof Map)
+      for (const entry of value) for (const side of entry) visit(side, depth + 1);
+    else if (value instanceof Date) details.push(value.getTime());
+    // This marks the end of the collection.
+    details.push(value);
+  };
+
+  try {
+    visit(context, 0);
+  } catch {
+    // The context cannot be stored, which the next step reports.
   }
-  return values;
-}
-
-function itemsOf(value: unknown): readonly unknown[] | undefined {
-  if (Array.isArray(value)) return value as unknown[];
-  if (value instanceof Map || value instanceof Set) return Array.from<unknown>(value.values());
-  // An actor ref changes by itself.
-  if (typeof value !== 'object' || value === null || 'getSnapshot' in value) return undefined;
-  return Object.values(value) as unknown[];
+  return details;
 }

@@ -1,0 +1,58 @@
+import { describe, expect, it } from 'vitest';
+import { assign, enqueueActions } from 'xstate';
+import { ACTOR, machineOf, releases, wrapped } from '../../support/durable/family.ts';
+
+describe.each([
+  ['durable', []],
+  ['keyed', []],
+  ['keyed', ['spawn']],
+])('an action that changes the context of a %s actor in place, below %j', (kind, levels) => {
+  const initial = () => ({
+    rows: Array(2_000).fill(0),
+    seen: new Map([['a', 1]]),
+    at: new Date(0),
+  });
+  const logicOf = (on) => wrapped(machineOf({ context: initial, on }), levels);
+  const contextIn = async ({ tree }) =>
+    (await tree.read(ACTOR + '//kid'.repeat(levels.length))).context;
+
+  it.each([
+    ({ rows }) => rows[1_999]++,
+    ({ seen }) => seen.set('b', 1).delete('a'),
+    ({ at }) => at.setTime(5),
+  ])('has its change stored, even after a run that changed nothing: %#', async (change) => {
+    const actions = ({ context, event }) => event.type === 't.change' && change(context);
+    const logic = logicOf({ 't.*': { actions } });
+    await using app = releases(kind);
+    await app.start(logic);
+    await app.send(ACTOR, 't.look');
+    await app.send(ACTOR, 't.change');
+
+    await app.start(logic);
+    const expected = initial();
+    change(expected);
+    expect(await contextIn(app)).toEqual(expected);
+  });
+
+  it('stays watched after many runs, even as a new function each time', async () => {
+    const actions = enqueueActions(({ enqueue }) => enqueue(({ context }) => context.rows[0]++));
+    const logic = logicOf({ 't.add': { actions } });
+    await using app = releases(kind);
+    await app.start(logic);
+    await app.send(ACTOR, ...Array(110).fill('t.add'));
+    await app.send(ACTOR, 't.add');
+
+    await app.start(logic);
+    expect((await contextIn(app)).rows[0]).toBe(111);
+  });
+
+  it('may keep a live object there until the next step', async () => {
+    const open = ({ context }) => (context.socket = { close: () => 'closed' });
+    const close = assign({ socket: ({ context }) => context.socket.close() });
+    await using app = releases(kind);
+    await app.start(logicOf({ 't.open': { actions: open }, 't.close': { actions: close } }));
+    await app.send(ACTOR, 't.open');
+    await app.send(ACTOR, 't.close');
+    expect((await contextIn(app)).socket).toBe('closed');
+  });
+});
