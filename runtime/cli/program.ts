@@ -14,7 +14,6 @@ import {
   type Program,
 } from '../library/commands/program.ts';
 import { homePaths } from '../system/home.ts';
-import { withFullNames } from './app-names.ts';
 import { COMMANDS, GLOBAL_OPTIONS, GROUPS, topicOf } from './command-table.ts';
 import type { Cli, CommandSpec, Invocation } from './command.ts';
 import { findHome, loadSettings } from './config.ts';
@@ -126,7 +125,12 @@ async function runCommand(spec: CommandSpec, line: CommandLine, usage: string) {
     settings: () => loadSettings(flags, spec.name),
   };
 
-  return run(withFullNames(ALIASES[spec.name] ?? spec.name, invocation)).catch((error: unknown) => {
+  // The lookup of short names loads seven modules, which a command such as `mesh ps` does not need.
+  const mayNameApp = line.operands.length > 0 || 'app' in flags || 'for' in flags;
+  const names = mayNameApp ? await import('./app-names.ts') : undefined;
+  const resolved = names?.withFullNames(ALIASES[spec.name] ?? spec.name, invocation) ?? invocation;
+
+  return run(resolved).catch((error: unknown) => {
     throw withBetterHint(error, usage);
   });
 }

@@ -2,7 +2,6 @@ import { existsSync } from 'node:fs';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { connectControl } from '../../mesh/control/client.ts';
 import type { LogRequest } from '../../mesh/control/mesh-control.ts';
-import { serverProblems } from '../../mesh/servers/server-problems.ts';
 import { homePaths } from '../../system/home.ts';
 import type { LogFilesOnDisk } from '../../workload/logs/log-files.fs.ts';
 import type { Invocation } from '../command.ts';
@@ -27,8 +26,10 @@ export async function withServerWarnings<Answer>(
   const isSingleServer = !existsSync(homePaths(home).server);
   const unreachable = isSingleServer ? [] : connectControl(home).silentMachines();
   const [result, servers] = await Promise.all([query, unreachable]);
-  if (!isSingleServer)
+  if (!isSingleServer) {
+    const { serverProblems } = await import('../../mesh/servers/server-problems.ts');
     for (const note of serverProblems(await connectControl(home).machines())) out.note(note);
+  }
   noteUnreachable(out, servers);
   return result;
 }
