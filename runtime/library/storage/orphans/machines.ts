@@ -58,7 +58,8 @@ export async function checkMachines(
     if (!resume || isLenient(resume) || (owner?.type === 'supervisor' && owner.keyed)) continue;
 
     const old = oldReleases.get(place);
-    const twin: Sibling | undefined = last?.spec.logic === spec.logic && last.spec.resume === spec.resume ? last : undefined;
+    const twin: Sibling | undefined =
+      last?.spec.logic === spec.logic && last.spec.resume === spec.resume ? last : undefined;
     if (twin && twin.old === old && !twin.needsCheck) {
       twin.places.push(place);
       continue;
