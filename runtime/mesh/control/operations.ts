@@ -6,7 +6,7 @@ import { isDigest, isName } from '../../../machines/kernel/ids.ts';
 import { STRATEGIES } from '../../../machines/workload/plan.ts';
 import { isInternal } from '../../../supervisor/delivery/commands.ts';
 import type { Operation, SocketApi } from '../../system/socket/operation.ts';
-import { TAIL_LINES_MAX } from '../../workload/logs/log-tail.ts';
+import { TAIL_LINES_MAX } from '../../workload/logs/log-lines.ts';
 import { ACTORS_OPERATIONS } from '../actors/actors-control.ts';
 import { CERTIFICATE_OPERATIONS } from '../certificates/certificate-operations.ts';
 import { DATA_OPERATIONS } from '../data/data-control.ts';

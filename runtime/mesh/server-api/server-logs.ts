@@ -7,7 +7,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { ACCESS_LINE_CHARS_MAX } from '../../edge/telemetry.ts';
 import { createLogFiles } from '../../workload/logs/log-files.fs.ts';
 import type { LogLine } from '../../workload/logs/log-follow.ts';
-import { TAIL_LINES_MAX } from '../../workload/logs/log-tail.ts';
+import { TAIL_LINES_MAX } from '../../workload/logs/log-lines.ts';
 import type { MeshParts } from '../compose.ts';
 import type { LogRequest, LogStep } from '../control/mesh-control.ts';
 import type { Servers } from '../servers/servers.ts';

@@ -2,6 +2,8 @@
 
 import { withoutPasswords } from '../../../machines/kernel/secrets.ts';
 
+/** The maximum number of lines returned at once. */
+export const TAIL_LINES_MAX = 10_000;
 /** The default length, in characters, at which lines are truncated. */
 export const LINE_CHARS_MAX = 1_000;
 /** The maximum UTF-8 size of this many characters. */

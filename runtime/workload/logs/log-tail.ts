@@ -1,11 +1,9 @@
 /** Reads the last lines of a log and its rotated copies. */
 import { open, type FileHandle } from 'node:fs/promises';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import { LINE_CHARS_MAX, lineBytes, lineText } from './log-lines.ts';
+import { LINE_CHARS_MAX, TAIL_LINES_MAX, lineBytes, lineText } from './log-lines.ts';
 import { partsOf } from './log-rotation.ts';
 
-/** The maximum number of lines returned at once. */
-export const TAIL_LINES_MAX = 10_000;
 /** How far back to search for lines. */
 const TAIL_BYTES_MAX = 64 * 1024 * 1024;
 const WINDOW_BYTES = 64 * 1024;

@@ -13,7 +13,7 @@ import { homePaths } from '../../../system/home.ts';
 import { isListening } from '../../../system/socket/is-listening.ts';
 import { createLogFiles, type LogFilesOnDisk } from '../../../workload/logs/log-files.fs.ts';
 import type { LogLine } from '../../../workload/logs/log-follow.ts';
-import { TAIL_LINES_MAX } from '../../../workload/logs/log-tail.ts';
+import { TAIL_LINES_MAX } from '../../../workload/logs/log-lines.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
