@@ -314,7 +314,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   const commitMessages = (changes: Changes): void => {
     const consume = `DELETE FROM mesh_mail WHERE seq IN ${LIST} AND NOT EXISTS (
           SELECT 1 FROM mesh_hold WHERE path = mesh_mail.path AND code IN ${LASTING_SUSPENSIONS})`;
-    if (run(consume, JSON.stringify(changes.consumed)) < changes.consumed.length)
+    const { consumed } = changes;
+    if (consumed.length > 0 && run(consume, JSON.stringify(consumed)) < consumed.length)
       throw new StaleCommit();
     if (changes.deliveredReplies.length > 0)
       run(
