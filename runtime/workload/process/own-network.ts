@@ -7,7 +7,14 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { closeSync, openSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  openSync,
+  readFileSync,
+  readlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
@@ -23,10 +30,12 @@ import {
   startRelays,
   type Forward,
   type Forwards,
+  type OutwardListener,
 } from './port-relays.ts';
 import { listPids, orNull, parentOf } from './proc.ts';
 import { canMark } from './process-mark.ts';
 import { programOnPath } from './program.ts';
+import { isWakingRelay, waitingRelay } from './waiting-relay.ts';
 
 /** Each tool normally finishes in a few milliseconds. */
 const TOOL_TIMEOUT_MS = 10_000;
@@ -38,6 +47,8 @@ const ADDRESSES = ['-a', '169.254.2.1', '-n', '24', '-g', '169.254.2.2'];
 const NAME_SERVER = '169.254.2.3';
 const MAC = ['-M', '9a:55:9a:55:9a:55'];
 const INTERFACE = 'mesh';
+/** Every Debian system has it. A `perl` on the PATH may be a shim that needs the user's environment. */
+const PERL = '/usr/bin/perl';
 /** The servers that systemd-resolved asks on behalf of its stub at 127.0.0.53. */
 const UPSTREAM_SERVERS = '/run/systemd/resolve/resolv.conf';
 
@@ -55,6 +66,7 @@ export const hasOwnNetwork = (pid: number): boolean =>
  */
 export function forwardsOf(pid: number): readonly Forward[] | null {
   const line = orNull(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
+  if (line === '' && isWakingRelay(pid)) return [];
   if (!line.includes(`\0--no-netns-quit\0-I\0${INTERFACE}`)) return null;
   return [...line.matchAll(/\0-t\0(127\.0\.0\.1|::1)\/(\d+):(\d+)/g)].map(([, host, port, to]) => ({
     host: host === '::1' ? host : '127.0.0.1',
@@ -92,7 +104,7 @@ function startTool(
   [file = '', ...args]: readonly string[],
   input: number | 'pipe' | 'ignore' | 'ipc',
   output: number | 'pipe' = 'pipe',
-  timeout = TOOL_TIMEOUT_MS,
+  { timeout = TOOL_TIMEOUT_MS, fds = [] }: { timeout?: number; fds?: readonly number[] } = {},
 ): ChildProcess {
   using opened = new DisposableStack();
   const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
@@ -101,6 +113,7 @@ function startTool(
     while (stdio.length < fd) stdio.push('ignore');
     stdio[fd] = nothing;
   }
+  stdio.splice(3, fds.length, ...fds);
   const env = { PATH: process.env['PATH'] ?? '' };
   return spawn(file, args, { stdio, env, cwd: '/', detached: true, timeout });
 }
@@ -169,15 +182,32 @@ async function connect(pid: number, mark: string, options: readonly string[]): P
   throw failure(`pasta reported: ${[...faults].join('; ')}`);
 }
 
+async function startWaitingRelay(mark: string, listeners: readonly OutwardListener[]) {
+  using opened = new DisposableStack();
+  const { args, input, fds } = waitingRelay(listeners, opened);
+  const line = [
+    'prlimit',
+    `--locks=${mark}`,
+    '--',
+    PERL,
+    ...args,
+    ...forwardOptions(INTERFACE, []),
+  ];
+  const reason = await failureOf(startTool(line, input, 'pipe', { fds }));
+  if (reason !== null) throw new Error(reason);
+}
+
 /** Like pasta, the relays leave their parent, which may replace itself and then not reap them. */
 async function connectByRelays(pid: number, mark: string, forwards: Forwards): Promise<void> {
   const command = ['prlimit', `--locks=${mark}`, '--', 'setsid', '--fork', ...relayCommand()];
   const line = (inward: readonly Forward[]) => [...command, ...forwardOptions(INTERFACE, inward)];
   // Without inward ports, the inner relay only creates listeners and exits, so it is no forwarder.
   const inner = forwards.inward.length > 0 ? line(forwards.inward) : command;
+  const waits = forwards.mayWait === true && existsSync(PERL);
   await startRelays(forwards, {
     inside: () => startTool([...enterOf(pid), '--', ...inner], 'ipc'),
     outside: () => startTool(line([]), 'ipc'),
+    waiting: waits ? (listeners) => startWaitingRelay(mark, listeners) : null,
   }).catch((error: unknown) => {
     throw failure(`the port relay did not start: ${errorMessage(error)}`);
   });
@@ -262,7 +292,7 @@ export async function openNetwork(
     ].flat(),
     'pipe',
     'pipe',
-    HOLD_TIMEOUT_MS,
+    { timeout: HOLD_TIMEOUT_MS },
   );
   using cleanup = new DisposableStack();
   cleanup.defer(() => void holder.stdin?.destroy());

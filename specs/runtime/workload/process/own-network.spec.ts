@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readFileSync, readlinkSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -41,7 +41,7 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
       inward: [{ host, port, to }],
       outward: [`${to}:${server.address().port}`],
     });
-    using network = await openNetwork(mark, loop(ports.first, 8000), null);
+    using network = await openNetwork(mark, { ...loop(ports.first, 8000), mayWait: true }, null);
     const [file, ...args] = [...network.enter('/').flat(), 'sh', '-c', 'echo; read _'];
     holder = spawn(file, args);
     await once(holder.stdout, 'data');
@@ -61,6 +61,22 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
     const client = connect({ host, port, allowHalfOpen: true });
     return [client, (await once(server, 'connection'))[0]];
   }
+
+  it('start a waiting relay at the first connections, and lose none of them', async () => {
+    const programOf = (pid: number) => readlinkSync(`/proc/${pid}/exe`);
+    const { pid } = (await members()).find((one) => programOf(one.pid).includes('/perl'));
+    expect(forwardsOf(pid)).toEqual([]);
+
+    const echo = (accepted: Socket) => accepted.pipe(accepted);
+    server.on('connection', echo);
+    const sent = ['one', 'two', 'three'];
+    const echoes = await Promise.all(sent.map((one) => text(connect(ports.first, host).end(one))));
+    server.off('connection', echo);
+
+    expect(echoes).toEqual(sent);
+    expect([programOf(pid), forwardsOf(pid)]).toEqual([process.execPath, []]);
+    expect(readFileSync(`/proc/${pid}/status`, 'utf8')).toMatch(/^Uid:\s+[1-9]/m);
+  });
 
   it('carry 20 MB each way to a slow reader', async () => {
     expect(await whyTransfersFail()).toBeNull();
