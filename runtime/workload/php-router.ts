@@ -5,6 +5,24 @@
  * a server with an earlier release, which would not replace a placeholder.
  */
 export const PHP_ROUTER_SETTING = 'mesh.router=1';
+/** For a command that the user wrote, the router hides private files and changes nothing else. */
+const HIDE_SETTING = 'mesh.router=hide';
+
+export const asksForPhpRouter = (args: readonly string[]): boolean =>
+  [PHP_ROUTER_SETTING, HIDE_SETTING].includes(args.at(-1) ?? '');
+
+/** PHP accepts only one router, so this matches a server whose arguments are all options. */
+const SERVER_WITHOUT_ROUTER =
+  /^php[\d.]*(?=.* -S )(?: +-[Std] +(?:"[^"]*"|'[^']*'|[\w$@%+=:,./{}[\]-])+)+ *$/;
+/** These settings would also apply to the router. */
+const AFFECTS_ROUTER = /open_basedir|auto_(?:prepend|append)_file/;
+
+/** Returns the arguments to append to a simple shell command, if it starts PHP's built-in server. */
+export function phpHidingArgs(command: string): string[] {
+  if (!SERVER_WITHOUT_ROUTER.test(command) || AFFECTS_ROUTER.test(command)) return [];
+  // The advice about migrations suggests a Procfile line that contains the detected command.
+  return ['-d', command.includes(PHP_ROUTER_SETTING) ? PHP_ROUTER_SETTING : HIDE_SETTING];
+}
 
 const UPLOAD_LIMIT =
   /^[ \t]*(upload_max_filesize|post_max_size|max_file_uploads|max_input_vars)[ \t]*=[ \t]*["']?(\d+[KMGkmg]?)\b/gm;
@@ -25,6 +43,7 @@ if (preg_match('~/\.(?!well-known/)|^/(mesh\.json|mesh\.toml|apps\.toml|Procfile
   http_response_code(404);
   exit("Not found\n");
 }
+if (get_cfg_var('mesh.router') === 'hide') return false;
 if (($_SERVER['HTTP_X_FORWARDED_PROTO'] ?? '') === 'https') $_SERVER['HTTPS'] = 'on';
 
 // The functions keep their variables out of the app's global scope.

@@ -9,6 +9,7 @@ import {
   FOLDER_PLACEHOLDER as DIR,
   PORT_PLACEHOLDER as PORT,
 } from '../../machines/workload/placeholders.ts';
+import { phpHidingArgs } from './php-router.ts';
 import { PATH_DEFAULT } from './process/program.ts';
 import { has, matches, textIn, type Found, type Runtime } from './start/found.ts';
 import { loopbackOptions, onLoopback } from './start/loopback.ts';
@@ -144,12 +145,18 @@ export function runtimeOf(folder: string, written: string, note: Note = () => un
     );
     return before + withArchived(withPython(folder, served, packages), programs);
   });
+
+  const lastCommand = line.split(/&&|;/).at(-1) ?? '';
+  const added = phpHidingArgs(lastCommand.replace(BEFORE_PROGRAM, ''));
   const isList = /[;&|\n]/.test(wanted);
   const single = line.replace(/^exec +/, '');
   const [program = '', ...args] = single.split(/ +/);
   if (PLAIN.test(single) && !program.includes('/') && !program.includes('='))
-    return { command: program, args, env };
-  return { command: 'sh', args: ['-c', isList ? line : execOf(single)], env };
+    return { command: program, args: [...args, ...added], env };
+
+  const script = isList ? line : execOf(single);
+  const shellArgs = added.length > 0 ? [`${script} "$@"`, 'sh', ...added] : [script];
+  return { command: 'sh', args: ['-c', ...shellArgs], env };
 }
 
 /** Also handles a server behind `npm start`, which passes extra options on to its script. */

@@ -37,7 +37,7 @@ import { ensureData } from '../data/mount.ts';
 import { hiddenKeys } from '../hidden-keys.fs.ts';
 import { hostsFor } from '../hosts-file.fs.ts';
 import { prepareImage } from '../image/prepare.ts';
-import { PHP_ROUTER, PHP_ROUTER_SETTING } from '../php-router.ts';
+import { PHP_ROUTER, asksForPhpRouter } from '../php-router.ts';
 import { imagesIn, removeUnusedImages, unpackImage } from '../image/rootfs.ts';
 import { RUNC_CONFIG } from '../image/runc.ts';
 import { assertImageRuns } from '../image/support.ts';
@@ -402,8 +402,7 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
         manifest.integrity.files &&
         (await inspect(app, 'pathWithNode', [files, manifest.runtime], { pool }));
       const env: Record<string, string> = { ...manifest.runtime.env, ...(PATH && { PATH }) };
-      const router =
-        args.at(-1) === PHP_ROUTER_SETTING ? [join(paths.instances, PHP_ROUTER_FILE)] : [];
+      const router = asksForPhpRouter(args) ? [join(paths.instances, PHP_ROUTER_FILE)] : [];
 
       return {
         settings: await launchSettings.keep(instance, digest, manifest),

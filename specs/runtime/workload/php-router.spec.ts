@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { PHP_ROUTER } from '../../../runtime/workload/php-router.ts';
+import { PHP_ROUTER, asksForPhpRouter } from '../../../runtime/workload/php-router.ts';
 import { findStart } from '../../../runtime/workload/start-command.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
 import { needs } from '../../support/needs.ts';
@@ -69,4 +69,27 @@ describe('a detected PHP site', needs('php'), () => {
     const { status, headers } = response;
     expect([status, headers.get('content-range'), await response.text()]).toEqual(expected);
   });
+});
+
+describe("a Procfile's own PHP server", needs('php'), () => {
+  it.each(['php -S 127.0.0.1:$PORT', 'true && exec php -t . -S "127.0.0.1:$PORT"'])(
+    'hides private files, and routes as PHP does: %s',
+    async (line) => {
+      using folder = scratch();
+      const cwd = folder.file('site');
+      put(cwd, { ...SITE, 'mesh.json': '{}', Procfile: `web: ${line}` });
+      put(folder.path, { 'router.php': PHP_ROUTER });
+
+      const { command, args = [] } = findStart(cwd, 'site').manifest.runtime;
+      const router = asksForPhpRouter(args) ? [folder.file('router.php')] : [];
+      const env = { ...process.env, PORT: String(await freePort()) };
+      using _ = spawn(command, [...args, ...router], { cwd, env, stdio: 'ignore' });
+      const get = (path: string) =>
+        fetch(`http://127.0.0.1:${env.PORT}${path}`, { headers: { 'x-forwarded-host': 'a.test' } });
+      await eventually(async () => void (await get('/')));
+
+      for (const path of ['/.user.ini', '/mesh.json']) expect((await get(path)).status).toBe(404);
+      expect(await (await get('/about')).text()).toBe(`127.0.0.1 127.0.0.1 ${env.PORT}`);
+    },
+  );
 });

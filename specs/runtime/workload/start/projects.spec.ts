@@ -164,7 +164,18 @@ describe('findStart', () => {
       },
     ],
     ['node a.js -v', { Procfile: 'web: node\u00A0a.js\u00A0-v' }],
-    ['php -d session.save_path= -S localhost:80', { Procfile: 'web: php -S localhost:80' }],
+    [
+      'php -d session.save_path= -S localhost:80 -d mesh.router=hide',
+      { Procfile: 'web: php -S localhost:80' },
+    ],
+    [
+      'php -d session.save_path= -S localhost:80 own.php',
+      { Procfile: 'web: php -S localhost:80 own.php' },
+    ],
+    [
+      'sh -c true && php -d mesh.router=1 -S a:80 "$@" sh -d mesh.router=1',
+      { Procfile: 'web: true && php -d mesh.router=1 -S a:80' },
+    ],
     ['node a.js', scripts({ start: 'pm2 start a.js' })],
     ['pm2 start ecosystem.config.js', scripts({ start: 'pm2 start ecosystem.config.js' })],
     ['site {dir}', { ...scripts({}), 'index.js': 'new A().observe(b);', 'index.html': '' }],
