@@ -176,7 +176,10 @@ describe('an image', NEEDS_IMAGES, () => {
 
   it('starts the relay of its links at their first use, even after it was adopted', async () => {
     expect(await relaysOf('db')).toBe(1);
-    expect(await inside('db', 'fetch(split ":", $ENV{MESH_SERVICE_WEB})')).toBe('two words');
+    const code = `($port) = $ENV{MESH_SERVICE_WEB} =~ /:(.+)/; socket(S, 2, 1, 0);
+      connect(S, pack('Sn C4 x8', 2, $port, 127, 0, 0, 1));
+      syswrite(S, "GET / HTTP/1.1\\r\\nHost: x\\r\\nConnection: close\\r\\n\\r\\n"); print <S>`;
+    expect(await ok('exec', 'db', '--', 'perl', '-e', code)).toContain('two words');
     expect(await relaysOf('db')).toBe(2);
   });
 
