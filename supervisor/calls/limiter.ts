@@ -25,6 +25,8 @@ export class Limiter {
   runningMax = Infinity;
   /** Calls of a higher rank wait, because a sleeping actor is ahead of them. */
   rankMax = Infinity;
+  /** The actors whose calls let others pass. */
+  heldPaths: ReadonlySet<string> | undefined;
   onChange: ((hasJoined: boolean) => void) | undefined;
   readonly #clock: Clock;
   /** Both times are monotonic. */
@@ -63,9 +65,14 @@ export class Limiter {
     clock.clearTimeout(this.#timer);
     this.#timer = undefined;
 
-    for (let next = this.waiting[0]; next; next = this.waiting[0]) {
+    let held = 0;
+    for (let next = this.waiting[0]; next; next = this.waiting[held]) {
       const { rank, policy } = next;
       if (rank > this.rankMax || this.running.size >= this.concurrencyFor(policy)) break;
+      if (this.heldPaths?.has(next.path)) {
+        held++;
+        continue;
+      }
 
       const nowMs = clock.monotonicNow();
       const intervalMs = 1000 / ((policy.perSecond ?? Infinity) * this.share);
@@ -77,7 +84,8 @@ export class Limiter {
       }
 
       this.#lastBeganMs = Math.max(allowedMs, nowMs - slackMs);
-      this.waiting.shift();
+      if (held === 0) this.waiting.shift();
+      else this.waiting.splice(held, 1);
       this.running.add(next);
       next.begin();
     }

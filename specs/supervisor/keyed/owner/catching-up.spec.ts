@@ -4,11 +4,16 @@ import { startTestTree } from '../../../../runtime/library/testing/index.ts';
 import { MESSAGES_MAX } from '../../../../supervisor/keyed/store.ts';
 import { shopOf } from '../../../support/keyed/shop.ts';
 
-it('a resumed call does not overtake the queued message that cancels it', async () => {
-  const charged = [];
-  const charge = fromPromise(async ({ input }) => charged.push(input));
+const GROUP = { supervisor: 'shop/order', state: 'charging' };
+
+/** Pauses an order for each key while its call waits. `charged` has the number of views before each call. */
+async function pausedShop(keys) {
+  const charged = {};
+  let views = 0;
+  const charge = fromPromise(async ({ input }) => (charged[input] = views));
   const logic = setup({ actors: { charge } }).createMachine({
     initial: 'open',
+    on: { view: { actions: () => views++ } },
     states: {
       open: { on: { pay: 'charging' } },
       charging: {
@@ -17,20 +22,33 @@ it('a resumed call does not overtake the queued message that cancels it', async 
       },
     },
   });
-  await using tree = await startTestTree(
-    shopOf({ logic, child: { calls: { charge: { perSecond: 1 } } } }),
+  const tree = await startTestTree(
+    shopOf({
+      logic,
+      child: { mailbox: { capacity: 10 * MESSAGES_MAX }, calls: { charge: { perSecond: 1 } } },
+    }),
   );
-  for (const key of ['first', 'cancelled', 'last']) {
+  for (const key of ['first', ...keys]) {
     tree.send(`shop/order/${key}`, { type: 'pay' });
     await tree.advance(1);
   }
-  const group = { supervisor: 'shop/order', state: 'charging' };
-  await tree.cluster.pause(group);
+  await tree.cluster.pause(GROUP);
 
-  for (let n = 0; n < 2 * MESSAGES_MAX; n++) tree.send('shop/order/last', { type: 'view' });
+  const view = (key, count) => {
+    for (let n = 0; n < count; n++) tree.send(`shop/order/${key}`, { type: 'view' });
+  };
+  return { tree, charged, view, [Symbol.asyncDispose]: () => tree[Symbol.asyncDispose]() };
+}
+
+it('a resumed call waits for the older messages of its own actor only', async () => {
+  await using shop = await pausedShop(['busy', 'cancelled', 'quiet']);
+  const { tree, charged, view } = shop;
+  view('busy', 4 * MESSAGES_MAX);
   tree.send('shop/order/cancelled', { type: 'cancel' });
   await tree.advance(5000);
-  await tree.cluster.resume(group);
+
+  await tree.cluster.resume(GROUP);
   await tree.advance(5000);
-  expect(charged).toEqual(['first', 'last']);
+  expect(Object.keys(charged)).toEqual(['first', 'quiet', 'busy']);
+  expect(charged.quiet).toBeLessThan(charged.busy);
 });
