@@ -1,7 +1,7 @@
 /** Finds the machines below a supervised actor, resumes them, and finishes the exchanges between them. */
-import type { AnyMachineSnapshot, EventObject, Snapshot } from 'xstate';
+import type { AnyActorRef, AnyMachineSnapshot, EventObject, Snapshot } from 'xstate';
 import { CHILD, childIdsIn, childPartOf, childPath, type Addressed } from '../child-path.ts';
-import type { Cell, CellDurability, Deliver, QueuedEvent } from '../delivery/cell.ts';
+import type { Cell, Deliver, QueuedEvent } from '../delivery/cell.ts';
 import { RESUME_COMMAND } from '../delivery/commands.ts';
 import { SLICE_EVENTS_MAX } from '../delivery/run-queue.ts';
 import type { Renamed } from '../durable/releases/renamed.ts';
@@ -126,9 +126,29 @@ export function settle(top: Cell, deliver: Deliver): void {
   while (left > 0 && deliverOne(top, deliver)) left--;
 }
 
-/** Called when a cell gets an event from another machine of its durable actor. */
-export function markUnsettled(cell: Cell, durability: CellDurability): void {
-  const cells = (durability.unsettled ??= new Set());
+/**
+ * Queues an event from the same actor's machines, or from a `ref.send`, if actions run at once. A
+ * child's reaction to an event goes before the queued outside events, as in XState. It never
+ * overtakes what the actor or its descendants have sent, and an endless exchange yields.
+ */
+export function postOwn(cell: Cell, source: ActorInternals | undefined, event: EventObject): void {
+  const { top, newest: previous, lastOwn } = cell;
+  cell.post(source as AnyActorRef | undefined, event);
+  if (source) cell.durability?.undo.posted(cell);
+
+  // A promise's result that arrives behind the backlog must not hold up the reactions to it.
+  const isReaction = top.isOwnTurn === true;
+  const isResult = !isReaction && !isMachine(source?.logic) && source?._snapshot?.status === 'done';
+  cell.lastOwn = isResult ? lastOwn : cell.newest;
+  if (!isReaction || !source || source[CELL] === cell) return;
+
+  if (cell !== top && top.size > 0) markUnsettled(cell);
+  else if (cell === top && previous) cell.moveUp(previous, lastOwn, SLICE_EVENTS_MAX);
+}
+
+/** Called when a cell gets an event from another machine of its actor. */
+export function markUnsettled(cell: Cell): void {
+  const cells = (cell.top.unsettled ??= new Set());
   // An actor that gets no outside events must not collect its finished children.
   for (const oldest of cells) {
     if (oldest.size > 0 && isRunning(oldest)) break;
@@ -145,26 +165,23 @@ export const isOutsideEventNext = ({ owner, oldest, actor }: Cell): boolean =>
  * another result than the same events one by one. Timers keep their place, and an endless exchange
  * is left queued. Returns the number of events.
  */
-export function settleBeforeOutsideEvent(
-  top: Cell,
-  durability: CellDurability,
-  deliver: Deliver,
-): number {
-  const cells = durability.unsettled ?? new Set();
+export function settleBeforeOutsideEvent(top: Cell, deliver: Deliver): number {
+  const cells = top.unsettled ?? new Set();
+  const isInner = ({ source, timer }: QueuedEvent): boolean =>
+    source !== undefined && timer === undefined && isOwn(source, top.actor);
+
   let count = 0;
   for (const cell of cells) {
     cells.delete(cell);
     while (count < SLICE_EVENTS_MAX && isRunning(cell)) {
-      const entry = cell.removeNext(
-        ({ source, timer }) =>
-          source !== undefined && timer === undefined && isOwn(source, top.actor),
-      );
+      // If actions run at once, no event may overtake what they have sent with `ref.send`.
+      const entry = top.durability?.defersEffects ? cell.removeNext(isInner) : cell.take();
       if (!entry) break;
       count++;
       deliver(cell, entry);
     }
   }
-  durability.unsettled = undefined;
+  top.unsettled = undefined;
   return count;
 }
 

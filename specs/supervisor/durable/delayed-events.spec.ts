@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { assign, cancel, createMachine, raise, sendParent, sendTo } from 'xstate';
 import { afterCrash, contextOf, durable, program } from '../../support/durable-world.ts';
+import { ACTOR, log, machineOf, releases } from '../../support/durable/family.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 
 const DELAY_MS = 1_000;
@@ -73,4 +74,19 @@ it('warns once if a timer takes the id of a pending one', async () => {
 
   for (const type of ['remind', 'remind']) await world.notify('a', type);
   expect(warnings).toEqual([expect.stringMatching(/root\/a .*"reminder"/)]);
+});
+
+it('keeps a delayed event stored when an older one with its id fires', async () => {
+  const remind = raise({ type: 'due' }, { id: 'reminder', delay: 1_000 });
+  const logic = machineOf({ on: { go: { actions: remind }, due: { actions: log() } } });
+  await using app = releases('durable');
+  await app.start(logic);
+  for (const ms of [600, 600]) {
+    await app.send(ACTOR, 'go');
+    await app.tree.advance(ms);
+  }
+
+  await app.start(logic);
+  await app.tree.advance(5_000);
+  expect(await app.logAt(ACTOR)).toEqual(['due', 'due']);
 });

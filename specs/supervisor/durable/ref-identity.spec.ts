@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { assign, sendTo, spawnChild } from 'xstate';
+import { assign, raise, sendTo, spawnChild } from 'xstate';
 import { ACTOR, GATE, askGate, log, machineOf, releases } from '../../support/durable/family.ts';
 
 it('gives a keyed actor the same ref for a sender in each message, also after a restart', async () => {
@@ -35,4 +35,17 @@ it('answers a child machine whose id is a number', async () => {
   await app.send(ACTOR, 'go');
   await app.send(GATE, 'open');
   expect(await app.logAt(`${ACTOR}//7`)).toEqual(['reply']);
+});
+
+it('restores `self` in a delayed event as `self`', async () => {
+  const remind = raise(({ self }) => ({ type: 'due', from: self }), { delay: 1_000 });
+  const compare = assign(({ self, event }) => ({ log: [event.from === self] }));
+  const logic = machineOf({ on: { go: { actions: remind }, due: { actions: compare } } });
+  await using app = releases('durable');
+  await app.start(logic);
+  await app.send(ACTOR, 'go');
+
+  await app.start(logic);
+  await app.tree.advance(5_000);
+  expect(await app.logAt(ACTOR)).toEqual([true]);
 });

@@ -48,7 +48,12 @@ const gate = createMachine({
   },
 });
 
-/** `kind` is `plain`, `durable` or `keyed`. The actor of each machine is at `app/NAME/1`. */
+const RESUME = {
+  plain: 'fresh',
+  batched: { from: 'snapshot', durability: { everyMs: 1_000, everyEvents: 100 } },
+};
+
+/** `kind` is `plain`, `batched`, `durable` or `keyed`. The actor of each machine is at `app/NAME/1`. */
 export const specOf = (kind, machines, keyed = {}) => ({
   id: 'app',
   type: 'supervisor',
@@ -56,7 +61,7 @@ export const specOf = (kind, machines, keyed = {}) => ({
     id,
     type: 'supervisor',
     ...(kind === 'keyed' ? { strategy: 'simple_one_for_one', keyed } : { intensity: 1000 }),
-    children: [{ id: '1', logic, resume: kind === 'plain' ? 'fresh' : 'snapshot' }],
+    children: [{ id: '1', logic, resume: RESUME[kind] ?? 'snapshot' }],
   })),
 });
 
