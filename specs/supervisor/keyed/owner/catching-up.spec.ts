@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { fromPromise, setup } from 'xstate';
 import { startTestTree } from '../../../../runtime/library/testing/index.ts';
+import { CatchUp } from '../../../../supervisor/keyed/catch-up.ts';
 import { MESSAGES_MAX } from '../../../../supervisor/keyed/store.ts';
 import { shopOf } from '../../../support/keyed/shop.ts';
 
@@ -51,4 +52,21 @@ it('a resumed call waits for the older messages of its own actor only', async ()
   await tree.advance(5000);
   expect(Object.keys(charged)).toEqual(['first', 'quiet', 'busy']);
   expect(charged.quiet).toBeLessThan(charged.busy);
+});
+
+it('a second resume also waits for the messages that were stored since the first', async () => {
+  const storedMs = 5;
+  let nowMs = 0;
+  const scope = {
+    clock: { now: () => nowMs },
+    loop: { retry: (_, read) => read() },
+    store: { ages: async () => [{ ageMs: nowMs - storedMs }] },
+  };
+  const catchUp = new CatchUp(scope, [{}], {});
+  catchUp.begin();
+
+  nowMs = 10;
+  expect(await catchUp.isBehind([{ seq: 1 }])).toBe(false);
+  catchUp.begin();
+  expect(await catchUp.isBehind([{ seq: 1 }])).toBe(true);
 });
