@@ -13,6 +13,7 @@ import { mesh, startMeshCommand } from './mesh/command.ts';
 import { freePort } from './mesh/free-port.ts';
 import { minimalEnv } from './run-folder.ts';
 import { scratch } from './scratch.ts';
+import { KEY_EXCHANGE } from './ssh/server.ts';
 import { nextOutput, until } from './until.ts';
 
 const SSHD = '/usr/sbin/sshd';
@@ -51,6 +52,7 @@ export async function startSshServer(settings = '') {
 ListenAddress 127.0.0.1
 HostKey ${hostKey}
 AuthorizedKeysFile ${key}.pub
+KexAlgorithms ${KEY_EXCHANGE}
 PidFile none
 StrictModes no
 UsePAM no

@@ -1,5 +1,5 @@
 /** A real mesh in a scratch folder, with a trusted key and spores of the sample service. */
-import { copyFileSync } from 'node:fs';
+import { copyFileSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Digest } from '../../../machines/kernel/ids.ts';
@@ -48,6 +48,17 @@ const manifestOf = ({ name = 'hello', version, mode, manifest }: SampleSpore) =>
   ...manifest,
 });
 
+/** A larger program would block the mesh, which shares this thread. */
+const INLINE_BYTES_MAX = 100_000;
+
+/** Runs every task on this thread. Starting a worker costs much more than packing and verifying a sample. */
+function inlinePool() {
+  const pool = createWorkerPool({ runsSmallTasksInline: true });
+  const run = pool.run.bind(pool);
+  pool.run = (task, ...rest) => run({ ...task, isSmall: true }, ...rest);
+  return pool;
+}
+
 /** The end of a world waits for its mesh, so that no process outlives a spec. */
 export async function meshWorld() {
   const folder = scratch();
@@ -56,7 +67,8 @@ export async function meshWorld() {
   const { publicKey, keyPath } = await generateKey('dev', folder.path);
   const key = readKey(keyPath);
   const trust = createTrustStore(paths.trust);
-  const pool = createWorkerPool();
+  const inline = inlinePool();
+  const threads = createWorkerPool();
   let running: Mesh | undefined;
   let built = 0;
   await import('node:fs/promises').then(({ mkdir }) => mkdir(home, { mode: 0o700 }));
@@ -68,6 +80,7 @@ export async function meshWorld() {
     async spore(sample) {
       const binaryPath = folder.file(`binary-${built}`);
       copyFileSync(sample.binary ?? SERVICE, binaryPath);
+      const pool = statSync(binaryPath).size <= INLINE_BYTES_MAX ? inline : threads;
       const packed = await packSpore(pool, {
         manifest: manifestOf(sample),
         binaryPath,
@@ -85,7 +98,7 @@ export async function meshWorld() {
     },
     async [Symbol.asyncDispose]() {
       await running?.stop();
-      await pool.close();
+      await Promise.all([inline.close(), threads.close()]);
       folder[Symbol.dispose]();
     },
   };

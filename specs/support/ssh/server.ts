@@ -11,6 +11,9 @@ import { until } from '../until.ts';
 
 const SSHD = '/usr/sbin/sshd';
 
+/** The default, post-quantum key exchange takes a quarter of a CPU second for each login. `laptop.spec.ts` uses that one. */
+export const KEY_EXCHANGE = 'curve25519-sha256';
+
 /** Options of a spec that logs in. */
 export const needsSshd = process.getuid?.() === 0 ? needs('sshd', 'mount') : needs('sshd');
 
@@ -39,6 +42,7 @@ export async function startSshd(folder) {
     Port: port,
     ListenAddress: '127.0.0.1',
     HostKey: file('host'),
+    KexAlgorithms: KEY_EXCHANGE,
     PidFile: 'none',
     AuthorizedKeysFile: authorizedKeys,
     // A temporary folder lies below one that all can write to.

@@ -11,19 +11,6 @@ export interface SyntaxNode {
 const isNode = (value: unknown): value is SyntaxNode =>
   typeof value === 'object' && value !== null && 'type' in value && 'start' in value;
 
-/** The nodes directly below, in the order of the text. */
-function childrenOf(node: SyntaxNode): SyntaxNode[] {
-  const children: SyntaxNode[] = [];
-  for (const field in node) {
-    const value = node[field];
-    // Most fields are texts and numbers, and most of the time of all rules goes into this loop.
-    if (typeof value !== 'object' || value === null) continue;
-    if (Array.isArray(value)) children.push(...value.filter(isNode));
-    else if (isNode(value)) children.push(value);
-  }
-  return children;
-}
-
 /** Visits the node and all below it; `ancestors` has the parent last, and is the same list each time. */
 export function walk(
   node: SyntaxNode,
@@ -32,7 +19,13 @@ export function walk(
 ): void {
   visit(node, ancestors);
   ancestors.push(node);
-  for (const child of childrenOf(node)) walk(child, visit, ancestors);
+  // Most of the time of all rules goes into this loop, so it builds no lists.
+  for (const field in node) {
+    const value = node[field];
+    if (Array.isArray(value)) {
+      for (const child of value) if (isNode(child)) walk(child, visit, ancestors);
+    } else if (isNode(value)) walk(value, visit, ancestors);
+  }
   ancestors.pop();
 }
 
