@@ -5,7 +5,7 @@
  */
 import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
 import { eventually, until } from '../support/until.ts';
@@ -26,12 +26,18 @@ for (const release of releases)
 function specsOfState(release: string): void {
   const open = () => opened(`${release}/state.tar.gz`);
 
-  it(
-    'opens with its apps, their history, trusted keys and packages',
-    needs('faketime'),
-    async () => {
-      await using state = await open();
-      await state.start(/serves at/, 'up', '--port', '0', '--nodes', '2');
+  describe('in a running mesh', needs('faketime'), () => {
+    let state, port;
+    const get = async (path) => (await fetch(`http://127.0.0.1:${port}${path}`)).text();
+
+    beforeAll(async () => {
+      state = await open();
+      port = await freePort();
+      await state.start(/serves at/, 'up', '--port', String(port), '--nodes', '2');
+    });
+    afterAll(() => state?.[Symbol.asyncDispose]());
+
+    it('opens with its apps, their history, trusted keys and packages', async () => {
       await until(
         async () =>
           (await state.ask('ps')).filter(isServing).length ===
@@ -49,8 +55,27 @@ function specsOfState(release: string): void {
       expect(await state.ask('trust', 'ls')).toEqual(state.kept('trust.json'));
       await state.ask('verify', 'hello-1.0.0.spore');
       await state.run('run', 'hello', 'hello-2.0.0.spore', '--min', '1');
-    },
-  );
+    });
+
+    if (EARLY.has(release)) return;
+
+    it('has a site, a job with its runs, and an unused package', async () => {
+      await eventually(async () => expect(await get('/site/about')).toBe('about us\n'));
+      expect(await state.ask('job', 'ls', 'report')).toMatchObject(state.kept('job.json'));
+      expect((await state.run('job', 'run', 'report')).stdout).toContain('run 2');
+      await state.run('run', 'spare', state.kept('unused.json').digest);
+      expect(await get('/spare/')).toBe('hello from spare 1.0.0\n');
+    });
+
+    it(
+      'has an image app with its volume',
+      needs('root', 'x64', 'runc', 'skopeo', 'umoci', 'pasta'),
+      async () => {
+        const before = readFileSync(state.place('work/image.txt'), 'utf8');
+        await eventually(async () => expect(await get('/image/')).toBe(`${before}started\n`));
+      },
+    );
+  });
 
   it('recovers its Coordinator and manifest with a seed share', needs('faketime'), async () => {
     await using state = await open();
@@ -90,21 +115,26 @@ function specsOfState(release: string): void {
         '--port',
         '0',
       );
-      await state
-        .run('--home', state.place('carol'), 'sync', '--relay', relay, '--timeout', '15')
-        .catch(() => undefined); // Nobody else answers.
-      const mail = await state.ask('--home', state.place('carol'), 'msg', 'ls');
-      expect(mail.map(({ text }) => text)).toContain('call me, carol');
+      const startPeer = (name) =>
+        state.start(
+          /runs in the mesh/,
+          '--home',
+          state.place(name),
+          'peer',
+          'start',
+          '--relay',
+          relay,
+        );
+
+      // No other peer runs yet, so only the relay can have delivered the message.
+      await startPeer('carol');
+      await eventually(async () => {
+        const mail = await state.ask('--home', state.place('carol'), 'msg', 'ls');
+        expect(mail.map(({ text }) => text)).toContain('call me, carol');
+      });
+
       // Whoever wrote in a group, or was written to, is a member of it.
-      await state.start(
-        /runs in the mesh/,
-        '--home',
-        state.place('alice'),
-        'peer',
-        'start',
-        '--relay',
-        relay,
-      );
+      await startPeer('alice');
       const membersOf = async () => {
         const [ops] = await state.ask('--home', state.place('alice'), 'group', 'ls');
         return ops.members.map(({ name }) => name);
@@ -125,34 +155,6 @@ function specsOfState(release: string): void {
   });
 
   if (EARLY.has(release)) return;
-
-  /** Starts the mesh, and returns a function that requests a path from it. */
-  async function up(state) {
-    const port = await freePort();
-    await state.start(/serves at/, 'up', '--port', String(port), '--nodes', '2');
-    return async (path) => (await fetch(`http://127.0.0.1:${port}${path}`)).text();
-  }
-
-  it('has a site, a job with its runs, and an unused package', needs('faketime'), async () => {
-    await using state = await open();
-    const get = await up(state);
-    await eventually(async () => expect(await get('/site/about')).toBe('about us\n'));
-    expect(await state.ask('job', 'ls', 'report')).toMatchObject(state.kept('job.json'));
-    expect((await state.run('job', 'run', 'report')).stdout).toContain('run 2');
-    await state.run('run', 'spare', state.kept('unused.json').digest);
-    expect(await get('/spare/')).toBe('hello from spare 1.0.0\n');
-  });
-
-  it(
-    'has an image app with its volume',
-    needs('faketime', 'root', 'x64', 'runc', 'skopeo', 'umoci', 'pasta'),
-    async () => {
-      await using state = await open();
-      const get = await up(state);
-      const before = readFileSync(state.place('work/image.txt'), 'utf8');
-      await eventually(async () => expect(await get('/image/')).toBe(`${before}started\n`));
-    },
-  );
 
   it('has a pool, and suspended actors that resume when they fit', needs('faketime'), async () => {
     await using state = await open();
