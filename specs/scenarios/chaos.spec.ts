@@ -16,10 +16,14 @@ const INVOLVED: readonly [Activity, RegExp, ...string[]][] = [
   ['incoming handshake', /gossip/, 'mesh/gossip/responders/'],
 ];
 
+/** These tasks restart independently, so one's crash cannot repair another. They share the checks that follow a crash. */
+const isBackgroundTask = (name: string): boolean => /^mesh\/background\/(?!jobs)/.test(name);
+
 describe.each(SEEDS)('with seed %i, a mesh survives', (seed) => {
   it('a crash of each actor and supervisor in turn', async () => {
     await using world = await chaosWorld({ coordinator: 'built-in', nodes: 1, seed });
-    for (const name of world.names) await world.crash(name);
+    await world.crashInTurn(world.names.filter(isBackgroundTask));
+    for (const name of world.names) if (!isBackgroundTask(name)) await world.crash(name);
   });
 
   it('a crash of each actor of its own Coordinator, and one during a renewal', async () => {

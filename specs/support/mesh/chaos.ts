@@ -296,6 +296,13 @@ export async function chaosWorld({ coordinator, nodes, seed }: ChaosOptions) {
     return killed.filter(Boolean).length;
   }
 
+  async function crashIdle(names: readonly string[]): Promise<void> {
+    const before = pidsOf(await mesh.ps());
+    expect(await kill(names)).toBeGreaterThan(0);
+    await expectShape();
+    expect(pidsOf(await expectTrueStatus())).toEqual(before);
+  }
+
   /** Runs `work` while the web app gets requests. The edge's data plane outlives its actor, so none may ever fail. */
   async function underTraffic<Result>(work: () => Promise<Result>): Promise<Result> {
     const traffic = startTraffic(`${mesh.edgeUrl}/web/`);
@@ -363,12 +370,12 @@ export async function chaosWorld({ coordinator, nodes, seed }: ChaosOptions) {
     names: [...new Set(live().map(nameOf))].filter((name) => !isShortLived(name)),
 
     /** Crashes the actors of an idle mesh, which must keep its processes. */
-    crash: (...names: string[]) =>
-      survive(names, 'while it was idle', async () => {
-        const before = pidsOf(await mesh.ps());
-        expect(await kill(names)).toBeGreaterThan(0);
-        await expectShape();
-        expect(pidsOf(await expectTrueStatus())).toEqual(before);
+    crash: (...names: string[]) => survive(names, 'while it was idle', () => crashIdle(names)),
+
+    /** Like `crash`, but each actor recovers before the next one crashes. */
+    crashInTurn: (names: readonly string[]) =>
+      survive(names, 'one after the other', async () => {
+        for (const name of names) await crashIdle([name]);
       }),
 
     /** Crashes the actors as soon as the activity reaches a state that the seed selects. */
