@@ -22,6 +22,9 @@ it.each([[[]], [['--detach']]])('`mesh run` %j prints the release output', async
 });
 
 const REASON = /hello: .*code 3.*cannot open table 42/;
+/** After SIGUSR2, the command's monotonic clock is ahead by the three minutes for which a restore waits. */
+const SKIP_WAIT = `const now = performance.now.bind(performance);
+process.on('SIGUSR2', () => (performance.now = () => now() + 180_000));`;
 
 it(
   '`mesh restore` prints why it is waiting for an app, and exits with that reason',
@@ -50,7 +53,9 @@ it(
 
     const options = { cwd: world.file('.'), env: { MESH_HOME: world.file('new') } };
     const up = await meshUp(options, '--port', '0', '--nodes', '1');
-    const restore = startMeshCommand(['restore', './vault'], { ...options, stdin: 'pipe' });
+    writeFileSync(world.file('skip-wait.cjs'), SKIP_WAIT);
+    const env = { ...options.env, NODE_OPTIONS: `--require "${world.file('skip-wait.cjs')}"` };
+    const restore = startMeshCommand(['restore', './vault'], { ...options, env, stdin: 'pipe' });
     try {
       restore.stdin.end('words');
       const printed = watchStderr(restore);
@@ -59,6 +64,8 @@ it(
         expect.stringMatching(REASON),
         null,
       ]);
+
+      restore.kill('SIGUSR2');
       await closed;
       const lastLine = (await printed('')).trimEnd().split('\n').at(-1);
       expect([restore.exitCode, lastLine]).toEqual([1, expect.stringMatching(REASON)]);
