@@ -5,6 +5,7 @@ import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
 import manifest from '../../package.json' with { type: 'json' };
 import { needsRegistry } from '../support/built-package.ts';
+import { NIGHTLY } from '../support/repetitions.ts';
 import { put, scratch, type Scratch } from '../support/scratch.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
@@ -53,12 +54,19 @@ async function install({ path, file }: Scratch, version: string) {
 }
 
 describe('the oldest XState', registry, () => {
-  it('of the peer range generates tests, gives the same behaviour files, and refuses to supervise', async () => {
+  it('of the peer range refuses to supervise', async () => {
     using dir = scratch();
-    const { node, specs } = await install(dir, manifest.peerDependencies.xstate.slice(1));
+    const { node } = await install(dir, manifest.peerDependencies.xstate.slice(1));
 
     const { stdout } = await node('--eval', SUPERVISE);
     expect(stdout.match(/needs XState 5\.31.*This is XState 5\.20\.0/g)).toHaveLength(2);
+  });
+
+  // `npm test` runs the same files with the project's own XState.
+  it('of the peer range generates tests, and gives the same behaviour files', NIGHTLY, async () => {
+    using dir = scratch();
+    const { specs } = await install(dir, manifest.peerDependencies.xstate.slice(1));
+
     await specs([
       'specs/runtime/library/testing/{behaviour/*,model-tests}.spec.ts',
       'specs/machines/behaviour.spec.ts',

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { FAULTS, runContainmentSeed } from '../../simulation/keyed-containment.ts';
 import { runRetentionSeed } from '../../simulation/keyed-retention.ts';
 import { runKeyedSeed } from '../../simulation/keyed.ts';
-import { repetitions } from '../../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../../support/repetitions.ts';
 
 const SEEDS = Array.from({ length: 25 }, (_, at) => at + 1);
 const CHECKED_SEEDS = SEEDS.slice(0, repetitions(10, SEEDS.length));
@@ -131,7 +131,8 @@ describe('the simulation of outages, damaged records and moved supervisors', () 
     expect(events).toBeGreaterThan(20);
   });
 
-  it.each(Object.entries(LOSSES))('detects a store that %s', async (_, plant) => {
+  // These specs test the simulator. The seeds above test the product.
+  it.each(Object.entries(LOSSES))('detects a store that %s', NIGHTLY, async (_, plant) => {
     for (const seed of SEEDS)
       if ((await runRetentionSeed(seed, plant)).violations.length > 0) return;
     expect.fail('No seed found it.');
