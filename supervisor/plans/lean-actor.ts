@@ -156,7 +156,16 @@ class LeanActor {
   }
 
   get _actorScope(): object {
-    return this.used?.scope ?? (usedOf(this).scope = scopeOf(this));
+    return this.used?.scope ?? this.#createScope();
+  }
+
+  /** All effects pass through the scope, so a durable actor has none to defer until now. */
+  #createScope(): object {
+    const scope = scopeOf(this);
+    usedOf(this).scope = scope;
+    const cell = this[CELL];
+    cell?.durability?.adopt(cell);
+    return scope;
   }
 
   subscribe(...args: readonly unknown[]): unknown {
