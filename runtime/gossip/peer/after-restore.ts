@@ -13,7 +13,6 @@ import type { RowParts } from './rows.ts';
 const ANSWER_MS = 10_000;
 /** Answers may queue behind a backlog at the relay. All waits together still fit in one sync round. */
 const WAITS_MAX = 4;
-/** A stop waits for at most one poll. */
 const POLL_MS = 250;
 
 type Ports = Pick<GossipPorts, 'clock' | 'tree' | 'root' | 'inboxes'>;
@@ -33,7 +32,7 @@ export async function catchUpAfterRestore(
   if (restoredAtMs === 0) return;
 
   const waitWhile = async (holds: () => boolean | Promise<boolean>): Promise<void> => {
-    while (!signal?.aborted && (await holds())) await pause(ports.clock, POLL_MS);
+    while (!signal?.aborted && (await holds())) await pause(ports.clock, POLL_MS, signal);
   };
 
   try {
