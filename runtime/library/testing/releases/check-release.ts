@@ -384,7 +384,6 @@ export class Check {
   }
 }
 
-/** Returns undefined if the context cannot be built from this input alone. */
 /** A field from a helper or a spread leaves the fingerprint unchanged, so the record is not fitted. */
 function unnoticedFields(
   machine: AnyStateMachine,
@@ -411,6 +410,7 @@ function unnoticedFields(
   return [...new Set([...own, ...below])];
 }
 
+/** Returns undefined if the context cannot be built from this input alone. */
 function initialContext(machine: AnyStateMachine, input: () => unknown): object | undefined {
   const { context } = machine.config as { readonly context?: unknown };
   try {
