@@ -3,14 +3,12 @@
  * effects are custom actions, emitted events, and the start of promises, callbacks and observables.
  */
 import type { EventObject, Snapshot } from 'xstate';
-import { isPromiseLogic } from '../calls/call-policy.ts';
 import type { Cell } from '../delivery/cell.ts';
 import type { DurableActor } from './durable-actor.ts';
 import { performChecked } from './storage-warnings.ts';
 import { REPLY_BUILDERS } from '../reply.ts';
 import {
   NOT_STARTED,
-  RUNNING,
   STOPPED,
   STOP_SIGNAL,
   isMachine,
@@ -50,59 +48,7 @@ export function deferEffects(durability: DurableActor, cell: Cell, actor: ActorI
       scope.defer(deferAction.bind(undefined, action));
     else deferAction(action);
   };
-  if (cell.owner || !startsWork(actor)) return;
-
-  deferStart(cell, actor, defer);
-  const stop = actor._stop.bind(actor);
-  actor._stop = () => {
-    const isLive = actor._processingStatus !== STOPPED && actor._snapshot?.status === 'active';
-    if (isLive && durability.hasPendingEffects && isCallback(actor))
-      linger(durability, cell, actor);
-    stop();
-  };
-}
-
-/** An observable has a `context`, and a promise with `calls` has a `call`. */
-const isCallback = ({ logic, _snapshot: snapshot }: ActorInternals): boolean =>
-  typeof logic.config === 'function' &&
-  !('context' in snapshot || 'call' in snapshot || isPromiseLogic(logic));
-
-/** The receivers of the callbacks that have stopped for their machines, but are not cleaned up yet. */
-const lingering = new WeakMap<Cell, (events: readonly EventObject[]) => void>();
-
-/** Defers a callback's cleanup behind the pending actions, which may still send to it, as in XState. */
-function linger(durability: DurableActor, cell: Cell, actor: ActorInternals): void {
-  let isStarted = actor._processingStatus === RUNNING;
-  // XState never starts a child that one step both creates and stops.
-  if (!isStarted && !actor.earlyEvents) return;
-
-  const { logic, _snapshot: snapshot } = actor;
-  const scope = actor._actorScope as never;
-  const stopped = { ...snapshot, status: 'stopped' } as Snapshot<unknown>;
-  actor.logic = {
-    ...logic,
-    transition: (current, event) =>
-      event.type === STOP_SIGNAL.type ? stopped : logic.transition(current, event, scope),
-  };
-
-  lingering.set(cell, (events) => {
-    actor._snapshot = stopped;
-    if (!isStarted) logic.start?.(snapshot, scope);
-    isStarted = true;
-    for (const event of events) logic.transition(snapshot, event, scope);
-  });
-  durability.deferCleanup(cell, () => {
-    lingering.delete(cell);
-    actor.logic = logic;
-    if (isStarted) logic.transition(snapshot, STOP_SIGNAL, scope);
-  });
-}
-
-/** Returns false unless the cell is a stopped callback that still receives events. */
-export function passToLingering(cell: Cell, events: readonly EventObject[]): boolean {
-  const receive = lingering.get(cell);
-  receive?.(events);
-  return receive !== undefined;
+  if (!cell.owner && startsWork(actor)) deferStart(cell, actor, defer);
 }
 
 function deferStart(cell: Cell, actor: ActorInternals, defer: (effect: () => void) => void): void {
@@ -122,9 +68,8 @@ function deferStart(cell: Cell, actor: ActorInternals, defer: (effect: () => voi
 
       // Restored work may have run already, and interrupted work runs in the next incarnation.
       const hasWork = !actor.options.snapshot || events.length > 0;
-      const isInterrupted = (cell.top.exit?.type ?? 'normal') !== 'normal';
       if (actor._processingStatus !== STOPPED) start();
-      else if (hasWork && !isInterrupted && !passToLingering(cell, events))
+      else if (hasWork && (cell.top.exit?.type ?? 'normal') === 'normal')
         startAndStop(actor, events);
     });
     return actor;

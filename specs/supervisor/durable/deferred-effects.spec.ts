@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { assign, fromCallback, stopChild } from 'xstate';
-import { ACTOR, machineOf, releases } from '../../support/durable/family.ts';
+import { ACTOR, log, machineOf, releases } from '../../support/durable/family.ts';
 
 const sayBye = ({ context }) => context.kid.send({ type: 'bye' });
 const parentOf = (kid) =>
@@ -24,12 +24,12 @@ const socketFor = (seen) =>
     return () => seen.push('closed');
   });
 
-describe.each(['batched', 'durable', 'keyed'])('a callback that a %s actor stops', (kind) => {
+describe('a callback that a batched actor stops', () => {
   it.each([['leave'], ['wake', 'leave'], ['wake', 'finish']].map((types) => [types]))(
     "gets the `ref.send` of the step's actions: %j",
     async (types) => {
       const seen = [];
-      await using app = releases(kind);
+      await using app = releases('batched');
       await app.start(parentOf(socketFor(seen)));
       for (const type of types) await app.send(ACTOR, type);
       expect(seen.slice(0, 3)).toEqual(['opened', 'bye', 'closed']);
@@ -47,10 +47,27 @@ describe.each(['durable', 'keyed'])('a %s actor', (kind) => {
     expect(seen.slice(0, 2)).toEqual(['opened', 'closed']);
   });
 
-  it('warns about a `ref.send` to a child machine that the step has stopped', async () => {
+  it("gets the event that a callback's cleanup sends in a step with an action", async () => {
+    const kid = fromCallback(
+      ({ sendBack }) =>
+        () =>
+          sendBack({ type: 'flushed' }),
+    );
+    const online = { invoke: { src: 'kid' }, on: { leave: { target: 'away', actions: () => {} } } };
+    const away = { on: { flushed: { actions: log() } } };
+    await using app = releases(kind);
+    await app.start(machineOf({ initial: 'online', states: { online, away } }, { kid }));
+    for (const type of ['wake', 'leave']) await app.send(ACTOR, type);
+    expect(await app.logAt(ACTOR)).toEqual(['flushed']);
+  });
+
+  it.each([
+    ['child machine', machineOf({})],
+    ['callback', socketFor([])],
+  ])('warns about a `ref.send` to a %s that the step has stopped', async (_, kid) => {
     const messages = [];
     await using app = releases(kind, { logger: ({ message }) => messages.push(message) });
-    await app.start(parentOf(machineOf({})));
+    await app.start(parentOf(kid));
     await app.send(ACTOR, 'leave');
     expect(messages).toContainEqual(expect.stringMatching(/bye.*sendTo/));
   });
