@@ -152,6 +152,8 @@ function checksum(text: string): string {
 export function beginNewWaits(actor: unknown, { release, waits = [] }: DurableRecord): void {
   const root = internals(actor);
   if (release === undefined) return;
+  if (waitsOf(root).every((wait, at) => wait === waits[at])) return;
+
   const known = new Set(waits);
   // List the machines first, because one that is invoked below starts its own waits.
   const resumed = new Map<ActorInternals, string>();

@@ -230,9 +230,8 @@ class SqliteJournal implements Journal {
   }
 
   paths(prefix = ''): string[] {
-    return this.db.use(() =>
-      [...this.#index.live.keys()].filter((path) => path.startsWith(prefix)),
-    );
+    const paths = prefix.includes('//') ? this.#index.notes : this.#index.live.keys();
+    return this.db.use(() => [...paths].filter((path) => path.startsWith(prefix)));
   }
 
   commit(writes: readonly JournalWrite[]): void {
@@ -399,6 +398,8 @@ const WASTE_FACTOR = 4;
 /** Tracks the live rows: each path's newest record, and the rows that hold its newest event IDs. */
 class JournalIndex {
   readonly live = new Map<string, Live>();
+  /** The live paths with `//`, in the same order, so that listing them does not visit every actor. */
+  readonly notes = new Set<string>();
   #rows = 0;
   #chars = 0;
   #liveRows = 0;
@@ -425,8 +426,11 @@ class JournalIndex {
     // The kind of a corrupt row is unknown, so treat it as a write that marks the entry as corrupt.
     if (kind === 'forget' && isSound) {
       this.live.delete(path);
+      this.notes.delete(path);
       return;
     }
+
+    if (!known && path.includes('//')) this.notes.add(path);
     const live = known ?? { recordSeq: 0, chars: 0, idRows: [], idCount: 0, isSound: true };
     live.recordSeq = seq;
     live.chars = chars;

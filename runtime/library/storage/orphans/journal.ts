@@ -52,10 +52,10 @@ export async function checkJournal(
 
   const outlines = db ? readOutlines(db) : [];
   const own = outlines.filter(
-    ({ root, names }) => root === spec.id || names.some((name) => places.fixed.has(name)),
+    ({ root, names }) => root === spec.id || names.some((name) => places.isFixed(name)),
   );
   const previous = own.length > 0 ? own : outlines;
-  const undone = outlines.filter((old) => old.displaced?.some((name) => places.fixed.has(name)));
+  const undone = outlines.filter((old) => old.displaced?.some((name) => places.isFixed(name)));
 
   const contents = readRecords(journal, places, [
     ...drop,
@@ -63,7 +63,7 @@ export async function checkJournal(
   ]);
   await addKeyed(contents, journal, places, options);
   const isRunElsewhere = (name: string) =>
-    rootOf(name) !== spec.id && trees.values().some(({ fixed }) => fixed.has(name));
+    rootOf(name) !== spec.id && trees.values().some((other) => other.isFixed(name));
   const missing = contents.missing.filter(({ path }) => !isRunElsewhere(path));
   const kept = missing.filter(({ path, actors }) => actors > 0 && !isDropped(path));
   const orphans = classify(kept, places, contents.placed, previous);
@@ -161,7 +161,7 @@ function classify(
   if (groups.length === 0) return [];
   const wasInTree = new Set(previous.flatMap(({ names }) => names));
   const wasOrphaned = new Set(previous.flatMap(({ orphans }) => orphans));
-  const roots = new Set(places.fixed.values().map(rootOf));
+  const roots = new Set(places.specs.keys().map(rootOf));
   const durable = [...places.specs].flatMap(([place, spec]) =>
     isSupervisorSpec(spec) || !resumeOf(spec) ? [] : { place, ...tagOf(spec.logic, undefined) },
   );

@@ -53,7 +53,7 @@ export async function checkMachines(
   for (const [place, spec] of places.specs) {
     if (isSupervisorSpec(spec) || !isMachine(spec.logic)) continue;
     const resume = resumeOf(spec);
-    const ownerName = places.fixed.has(place) ? place : place.slice(0, place.lastIndexOf('/'));
+    const ownerName = places.isTemplate(place) ? place.slice(0, place.lastIndexOf('/')) : place;
     const owner = ownerName === place ? spec : places.specs.get(ownerName);
     if (!resume || isLenient(resume) || (owner?.type === 'supervisor' && owner.keyed)) continue;
 

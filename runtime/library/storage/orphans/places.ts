@@ -23,10 +23,10 @@ const isDurable = (spec: AnyChildSpec): boolean =>
 export class Places {
   /** All specs by stored name. A template has the name of a child with its ID. */
   readonly specs = new Map<string, AnyChildSpec>();
-  /** The stored names of the children with a fixed path. */
-  readonly fixed = new Set<string>();
   readonly formerPaths: FormerPaths;
   readonly #journal: Journal;
+  /** The names in `specs` that belong only to templates and their descendants. They are few. */
+  readonly #templates = new Set<string>();
 
   constructor(root: SupervisorSpec, journal: Journal) {
     this.#journal = journal;
@@ -36,8 +36,9 @@ export class Places {
 
   #add(spec: AnyChildSpec, path: string, isFixed: boolean): void {
     const name = this.formerPaths.toStored(path);
+    if (isFixed) this.#templates.delete(name);
+    else if (!this.specs.has(name)) this.#templates.add(name);
     this.specs.set(name, spec);
-    if (isFixed) this.fixed.add(name);
     if (!isSupervisorSpec(spec)) return;
 
     const { children = [], templates = [], strategy } = spec;
@@ -46,8 +47,17 @@ export class Places {
     for (const template of templates) this.#add(template, `${path}/${template.id}`, false);
   }
 
+  isTemplate(name: string): boolean {
+    return this.#templates.has(name);
+  }
+
+  /** Whether this is the stored name of a child with a fixed path. */
+  isFixed(name: string): boolean {
+    return this.specs.has(name) && !this.isTemplate(name);
+  }
+
   find(actor: string): Placement {
-    const own = this.fixed.has(actor) && this.formerPaths.isInUse(actor) && this.specs.get(actor);
+    const own = !this.isTemplate(actor) && this.formerPaths.isInUse(actor) && this.specs.get(actor);
     return own && isDurable(own) ? { type: 'placed', place: actor } : this.#search(actor);
   }
 
@@ -55,7 +65,7 @@ export class Places {
   #search(actor: string): Placement {
     const ids = actor.split('/');
     const names = ids.map((_, at) => ids.slice(0, at + 1).join('/'));
-    const start = names.findLastIndex((name) => this.fixed.has(name));
+    const start = names.findLastIndex((name) => this.isFixed(name));
     const missing = (from: number, vacancy?: string): Placement => {
       const { moves } = this.formerPaths;
       const isGone = (name: string) => !moves.some((move) => isWithin(move.formerPath, name));
