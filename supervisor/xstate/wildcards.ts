@@ -2,9 +2,10 @@
 import type { AnyActorLogic, EventObject } from 'xstate';
 import { isCommand } from '../delivery/commands.ts';
 
+const EXIT_PREFIX = /^xstate\.(?:done|error)\.actor\./;
+
 /** Whether an event reports a child's exit. */
-export const isLifecycle = (event: EventObject): boolean =>
-  event.type.startsWith('xstate.error.actor.') || event.type.startsWith('xstate.done.actor.');
+export const isLifecycle = (event: EventObject): boolean => EXIT_PREFIX.test(event.type);
 
 /** The parts of a state node that select the transition for an event. */
 interface NodeInternals {
