@@ -2,7 +2,7 @@
 # The state that somebody has after some weeks with this release, for `state.spec.ts` of later ones:
 #   specs/compat/make-state.sh RELEASE      writes specs/compat/RELEASE/state.tar.gz and public.txt
 # Run it in the clone of a release that is about to be made; both files are never changed afterwards.
-# It needs root on x64, a C compiler, curl, and the tools for container images.
+# It needs root on x64, a C compiler, curl, PostgreSQL, and the tools for container images.
 set -eu
 root=$(cd "$(dirname "$0")/../.." && pwd); here=$root/specs/compat; to=$here/${1:?RELEASE}
 [ ! -e "$to/state.tar.gz" ] || { echo "$to has a state already"; exit 2; }
@@ -30,7 +30,9 @@ mesh keygen me; mesh keygen team; mesh trust add me.pub; mesh trust add team.pub
 # build APP VERSION KEY PROGRAM [FIELDS]
 build() { echo "{\"name\":\"$1\",\"version\":\"$2\",\"runtime\":{\"command\":\"node\",\"args\":[\"{binary}\"]},\"health\":{\"path\":\"/\"}${5:-}}" >m.json
   mesh build -m m.json "$4" --key "$3.key" -o "$1-$2.spore"; }
-build hello 1.0.0 me app.mjs; build hello 2.0.0 me app.mjs; build hello 3.0.0 me broken.mjs; build shop 1.0.0 team app.mjs ',"data":true'
+build hello 1.0.0 me app.mjs; build hello 2.0.0 me app.mjs; build hello 3.0.0 me broken.mjs
+login=ann:$(perl -e 'print crypt("sesame", q($2y$04$) . q(.) x 22)')
+build shop 1.0.0 team app.mjs ',"data":true,"edge":{"basicAuth":["'"$login"'"],"allowFrom":["127.0.0.1"]}'
 build bank 1.0.0 me app.mjs ',"identity":"required"'
 build spare 1.0.0 me app.mjs
 
@@ -96,6 +98,7 @@ start alice.log 'runs in the mesh' --home ../alice peer start --relay "$relay"
 start bob.log 'runs in the mesh' --home ../bob peer start --relay "$relay"
 mesh --home ../alice msg post 'the door is open'; mesh --home ../alice msg send bob 'the code is 4711'
 mesh --home ../alice msg send carol 'call me, carol'; mesh --home ../alice group create ops; mesh --home ../alice group invite ops bob
+mesh --home ../alice group rotate ops carol
 for name in alice bob; do mesh --home ../$name msg ls --json >$name.ls.json; done
 for app in hello shop bank; do mesh history $app --json >history-$app.json; done
 mesh ps --json >ps.json; mesh trust ls --json >trust.json
@@ -103,7 +106,9 @@ end
 
 mkdir ../durable/node_modules; ln -s "$root" ../durable/node_modules/mycelium-mesh; ln -s "$root/node_modules/xstate" ../durable/node_modules/xstate
 cp "$here/durable.mjs" ../durable/program.mjs; (cd ../durable && node --no-warnings program.mjs start 1) || [ $? = 137 ]
-cp "$here/suspended.mjs" ../durable; (cd ../durable && node --no-warnings suspended.mjs make) || [ $? = 137 ] # Both programs kill themselves.
+cp "$here/suspended.mjs" ../durable; (cd ../durable && node --no-warnings suspended.mjs make) || [ $? = 137 ]
+cp "$here/calls.mjs" ../durable; (cd ../durable && node --no-warnings calls.mjs make calls.sqlite) || [ $? = 137 ] # These programs kill themselves.
+(cd ../durable && node "$here/postgres-dump.ts" calls.mjs make >calls.sql)
 rm -r ../durable/node_modules
 find .. -type s -delete
 # Unpacked apps and images are read-only, and the mesh makes them again from their packages.

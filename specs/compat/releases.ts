@@ -37,10 +37,16 @@ export const frozen = (...path: string[]): string => join(import.meta.dirname, .
 export const filesIn = (folder: string, pattern: string | string[]): string[] =>
   fs.globSync(pattern, { cwd: folder }).toSorted();
 
-/** The text of a program without its comments, or false if there is no such file. */
+/**
+ * The text of a program without its comments, or false if there is no such file. Both packages resolve to the same
+ * modules, so a program that only changes the package's name is not frozen and run a second time.
+ */
 export const codeOf = (file: string) =>
   fs.existsSync(file) &&
-  fs.readFileSync(file, 'utf8').replaceAll(/^\s*(\/\/|\/?\*).*\n| \/\/ .*/gm, '');
+  fs
+    .readFileSync(file, 'utf8')
+    .replaceAll(/^\s*(\/\/|\/?\*).*\n| \/\/ .*/gm, '')
+    .replaceAll("from 'mycelium-actors", "from 'mycelium-mesh");
 
 export const git = (...args: string[]): string =>
   execFileSync('git', ['-C', ROOT, ...args], { encoding: 'utf8' });

@@ -5,18 +5,36 @@
  */
 import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { execa } from 'execa';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { groupsIn } from '../../runtime/gossip/peer/groups.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
+import { startPostgres } from '../support/postgres.ts';
 import { eventually, until } from '../support/until.ts';
 import { opened } from './opened.ts';
-import { oncePerVersion } from './releases.ts';
+import { restoreDump } from './postgres-dump.ts';
+import { filesIn, oncePerVersion } from './releases.ts';
 
 const releases = readdirSync(import.meta.dirname).filter((name) =>
   existsSync(join(import.meta.dirname, name, 'state.tar.gz')),
 );
 /** These states have no site, job, image, unused package, pool or suspended actor. */
 const EARLY = new Set(['69e8fdd', '2dbe2e91', '9e14a90f', '0.2.0']);
+/** These states have no password, no excluded peer and nothing from `calls.mjs`. */
+const BEFORE_050 = new Set([...EARLY, '0.3.0', '013027d2', 'e64c5cb7', '2d2baccd']);
+
+/** What `calls.mjs` finds in either kind of journal. */
+const KEYED_DATA = {
+  waiting: ['shop/order/waiting'],
+  suspended: ['shop/order/failed', 'shop/order/shipped'],
+  changedKeys: [],
+  isWhole: true,
+  found: ['shop/order/large'],
+  log: expect.arrayContaining([expect.objectContaining({ event: { type: 'fill' } })]),
+  courier: { stops: 1, name: 'ann' },
+  online: 'bob has left',
+};
 
 const isServing = ({ state, app }) => state === 'healthy' && !['bank', 'image'].includes(app);
 
@@ -75,6 +93,18 @@ function specsOfState(release: string): void {
         await eventually(async () => expect(await get('/image/')).toBe(`${before}started\n`));
       },
     );
+
+    if (BEFORE_050.has(release)) return;
+
+    it('has an app with a password and an allowed address', needs('curl'), async () => {
+      const request = ['-so/dev/null', '-w%{http_code}', `http://127.0.0.1:${port}/shop/`];
+      const statusOf = async (login, address = '127.0.0.1') =>
+        (await execa('curl', ['--user', login, '--interface', address, ...request])).stdout;
+
+      await eventually(async () => expect(await statusOf('ann:sesame')).toBe('200'));
+      expect(await statusOf('ann:wrong')).toBe('401');
+      expect(await statusOf('ann:sesame', '127.0.0.2')).toBe('403');
+    });
   });
 
   it('recovers its Coordinator and manifest with a seed share', needs('faketime'), async () => {
@@ -162,6 +192,41 @@ function specsOfState(release: string): void {
       pool: [['pool/a'], ['pool/b']],
       single: ['MESH_ERR_JOURNAL_SNAPSHOT_HELD', ['single']],
       keyed: ['keyed/k', 'queued'],
+    });
+  });
+
+  if (BEFORE_050.has(release)) return;
+
+  it('has the peer that a group excluded', async () => {
+    await using state = await open();
+    const [folder] = filesIn(state.place('alice'), '**/groups');
+    const carol = readFileSync(state.place('work/carol.id'), 'utf8').trim();
+    expect(groupsIn(state.place(`alice/${folder}`))).toMatchObject([{ excluded: [carol] }]);
+  });
+
+  describe('with calls, parts, fields, a log, presence and a child machine', () => {
+    const openCalls = () => opened(`${release}/state.tar.gz`, { stamp: 'durable/calls.sql' });
+    const look = async (state, journal) =>
+      JSON.parse(await state.program('durable/calls.mjs', 'look', journal));
+
+    it('continues in SQLite, with a crash loop and a dead letter', needs('faketime'), async () => {
+      await using state = await openCalls();
+      const file = state.place('durable/calls.sqlite');
+      expect(await look(state, file)).toMatchObject({
+        ...KEYED_DATA,
+        attempts: [2, 2, 2, 2],
+        crashing: 'broken',
+      });
+      expect(await state.ask('journal', 'show', file, 'shop/receiver')).toMatchObject({
+        deadLetters: [{ event: { type: 'poison' } }],
+      });
+    });
+
+    it('continues in PostgreSQL', needs('faketime', 'postgres'), async () => {
+      await using state = await openCalls();
+      await using server = await startPostgres({ env: state.options.env });
+      await restoreDump(state.place('durable/calls.sql'), server.url);
+      expect(await look(state, server.url)).toMatchObject({ ...KEYED_DATA, attempts: [2, 2, 2] });
     });
   });
 }
