@@ -14,7 +14,7 @@ import { withStubs } from './explore/stubs.ts';
 import { failureOf, shown } from './failure-text.ts';
 import { keyOf, stateName } from './model-paths.ts';
 import { ModelRun, type Move } from './model-run.ts';
-import { dropEnqueuedFunctions, withRealRefs } from './restore-data.ts';
+import { isolateActions, withRealRefs } from './restore-data.ts';
 import { partsOf, pathTo, type Visit } from './search/steps.ts';
 import { VirtualClock, settle } from './virtual-clock.ts';
 
@@ -93,12 +93,12 @@ export async function restoreAfterEachStep(
       return call.promise;
     },
   });
-  dropEnqueuedFunctions(logic);
+  const peer = { id: `${id}-peer`, logic: fromCallback(() => {}) };
+  isolateActions(logic, `test/${peer.id}`);
 
   const guessed = new Set(path.flatMap(({ stimulus, event }) => (stimulus.guess ? [event] : [])));
   const real = (event: AnyEventObject): AnyEventObject =>
     guessed.has(event) ? withRealRefs(event, () => tree.actor(`test/${peer.id}`)) : event;
-  const peer = { id: `${id}-peer`, logic: fromCallback(() => {}) };
   const input = (): unknown => real((path[0] as Visit).event)['input'];
   const child = {
     id,

@@ -375,6 +375,23 @@ If a guessed value cannot occur, replace it in these options:
     });
   });
 
+  const seller = ({ system }) => system.get('shop/seller/7');
+  it.each([
+    ['sendTo', sendTo(seller, { type: 'go' })],
+    ['enqueue.sendTo', enqueueActions((args) => args.enqueue.sendTo(seller(args), { type: 'go' }))],
+  ])('does not return a message from %s for a missing actor to its sender', async (_, send) => {
+    const onGo = vi.fn(() => ({}));
+    const machine = going(
+      { target: 'b', actions: send },
+      {},
+      { on: { go: { actions: assign(onGo) } } },
+    );
+    const { cases } = modelTests(machine, { durable: true });
+    onGo.mockClear();
+    await cases.find(({ name }) => name === 'a: go → b').run();
+    expect(onGo).not.toHaveBeenCalled();
+  });
+
   it('finds a context that a restore changes', async () => {
     // A getter comes back as a plain value.
     let reads = 0;
