@@ -26,6 +26,8 @@ export class Selection {
   readonly player: Player;
   readonly table: StepTable;
   readonly #shown = new Map<string, Set<string | undefined>>();
+  /** The guards that were true in a kept step, each with that step's data. */
+  readonly #accepted = new Set<string>();
 
   constructor(player: Player, table = new StepTable()) {
     this.player = player;
@@ -36,6 +38,8 @@ export class Selection {
   keep(last: Step): Step {
     for (const step of stepsTo(last).filter((other) => !this.kept.has(other))) {
       this.kept.add(step);
+      for (const { option, isTrue } of this.player.play(step).verdicts)
+        if (isTrue) this.#accepted.add(`${option.name} ${step.data}`);
       for (const [group, variant] of this.#newFeatures(step))
         this.#shown.set(
           group,
@@ -64,7 +68,7 @@ export class Selection {
 
   #newFeatures(step: Step): Feature[] {
     const outcome = this.player.play(step);
-    return (outcome.state ? listFeatures(step, outcome) : []).filter(
+    return (outcome.state ? listFeatures(step, outcome, this.#accepted) : []).filter(
       ([group, variant, max = 1]) => {
         const variants = this.#shown.get(group);
         return !variants || (!variants.has(variant) && variants.size < max);
@@ -79,7 +83,11 @@ export const splitResult = (line: string): string[] => line.split(/(?: = | with 
 const kindOf = (text: string): string =>
   /^(null|undefined|false|true|0|""|\[\]|\{\})$/.test(text) ? text : 'some';
 
-function listFeatures(step: Step, { taken, verdicts, results, state, skips }: Outcome): Feature[] {
+function listFeatures(
+  step: Step,
+  { taken, verdicts, results, state, skips }: Outcome,
+  accepted: ReadonlySet<string>,
+): Feature[] {
   const isReal = !isForced(step);
   const features = taken.map(({ name }): Feature => [name]);
   if (!step.before) features.push(['start']);
@@ -106,6 +114,9 @@ function listFeatures(step: Step, { taken, verdicts, results, state, skips }: Ou
       [`${group} kinds`, reads.map(([key, value]) => key + kindOf(value)).join(), 4],
       [`${group} numbers`, reads.filter(([, value]) => /^[-[]?\d/.test(value)).join(), 3],
     );
+    // Refusals of bad data must not crowd out the step in which the context reaches a limit.
+    if (!verdict.isTrue && step.data && accepted.has(`${verdict.option.name} ${step.data}`))
+      features.push([`${group} by the context`, reads.map(([key]) => key).join(), 3]);
   }
   return features;
 }

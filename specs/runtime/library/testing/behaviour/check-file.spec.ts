@@ -111,6 +111,16 @@ describe('modelTests with a behaviour file', () => {
     expect(await compare(login())).toMatchObject([{ code }]);
   });
 
+  it('notices a higher limit in a guard that also checks the event', async () => {
+    const limited = (limit) =>
+      login({ guard: ({ context, event }) => context.tries < limit && event.cents > 50 });
+    await write(limited(5));
+
+    expect(await compare(limited(6))).toMatchObject([
+      { message: expect.stringContaining('- ignored\n  + → asking') },
+    ]);
+  });
+
   it('changes only the lines that an edit concerns, and keeps CRLF', async () => {
     const text = (await write(login())).replaceAll('\n', '\r\n');
     writeFileSync(file, text);
