@@ -69,6 +69,11 @@ describe("the inspector's view of a cluster", needs('chromium', 'postgres'), () 
 
     // It is the last one by its path.
     await page.getByLabel('Find by key').fill('9');
+    await part('Keyed actors')
+      .getByRole('link', { name: 'Manage shop/order/9', exact: true })
+      .click();
+    await page.getByRole('dialog').getByRole('button', { name: 'Close' }).click();
+    expect(await page.getByLabel('Find by key').inputValue()).toBe('9');
     await part('Keyed actors').getByRole('link', { name: 'shop/order/9', exact: true }).click();
     await page.locator('.state.lit[data-state=open]').waitFor();
     expect(await page.locator('.facts').innerText()).toMatch(/process\s+worker[^]*tea/);

@@ -214,8 +214,8 @@ export function go(change: Partial<Route>): void {
 }
 
 /** Returns a link to a page, keeping the parts of the current route that apply there. */
-export const linkTo = (page: Route['page'], subject: string | null = null): string =>
-  hashOf({ ...route.value, page, subject, at: momentOnOtherPages(), filter: '' });
+export const linkTo = (page: Route['page'], subject: string | null = null, filter = ''): string =>
+  hashOf({ ...route.value, page, subject, at: momentOnOtherPages(), filter });
 
 export function select(path: string): void {
   if (route.value.subject === path && route.value.page === 'actors') return;

@@ -1,7 +1,7 @@
 /** The stored actors counted by state, and a page of the actors in the selected state. */
 import { linkToStored, subjectOf } from '../../cluster-scope.ts';
 import { ago, counted, due, figure } from '../../names.ts';
-import { clusterPage, linkTo, now } from '../../store.ts';
+import { clusterPage, linkTo, now, route } from '../../store.ts';
 import type { ClusterView, ClusterPage } from '../../views.types.ts';
 import { Panel, Table } from '../panel.tsx';
 import { Commands } from './cluster-commands.tsx';
@@ -16,7 +16,7 @@ export const Choose = ({ page, text }: { readonly page: ClusterPage; readonly te
 
 export const Manage = ({ path }: { readonly path: string }) => (
   <td>
-    <a href={linkTo('cluster', subjectOf(path))} aria-label={`Manage ${path}`}>
+    <a href={linkTo('cluster', subjectOf(path), route.value.filter)} aria-label={`Manage ${path}`}>
       Manage
     </a>
   </td>
