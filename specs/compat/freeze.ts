@@ -3,7 +3,7 @@
  * Usage, as root: `node specs/compat/freeze.ts [CHECKOUT [PART...]]`. The default is this clone, and all parts.
  */
 import { execFileSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { setup } from '../support/run-folder.ts';
@@ -74,6 +74,15 @@ async function programs(kind: string, pattern: string): Promise<void> {
     );
 }
 
+/** The programs for new features move to the release that this clone makes. */
+async function values(): Promise<void> {
+  for (const name of checkout === ROOT ? filesIn(frozen('unreleased'), '*') : []) {
+    put(frozen(release, 'values'), { [name]: readFileSync(frozen('unreleased', name)) });
+    rmSync(frozen('unreleased', name));
+  }
+  await programs('values', '*.mjs');
+}
+
 async function commands(name: string): Promise<void> {
   await record(`commands/${name}.jsonl`, async () => {
     const { results, problems } = await runSession(checkout, SESSIONS[name]);
@@ -105,7 +114,7 @@ async function specs(): Promise<void> {
 
 const PARTS = {
   examples,
-  values: () => programs('values', '*.mjs'),
+  values,
   fingerprints: () => programs('fingerprints', 'written.mjs'),
   ...Object.fromEntries(
     Object.keys(SESSIONS).map((name) => [`commands/${name}`, () => commands(name)]),
