@@ -116,7 +116,9 @@ describe('mesh --host', needsSshd, () => {
     await ok('--host', 'server', 'data', 'import', 'notes', 'notes-data.tar.gz');
     // Nothing is left of what was lent.
     expect(
-      readdirSync(join(server.home, 'repo')).filter((name) => !name.endsWith('.spore')),
+      readdirSync(join(server.home, 'repo')).filter(
+        (name) => !/\.spore$|^\.swept-since$/.test(name),
+      ),
     ).toEqual([]);
   });
 
