@@ -135,7 +135,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'drops all messages of an author for one forgery',
-    seed: 11,
+    seed: 32,
     plant: (ports, disk) => {
       const authors = new Map<string, string>();
       const { store, verifier } = ports;
@@ -157,7 +157,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'never looks at the quarantine again',
-    seed: 10,
+    seed: 3,
     plant: inStore(() => ({ backfillable: async () => [] })),
   },
   {

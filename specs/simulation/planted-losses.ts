@@ -76,7 +76,7 @@ export const PLANTED_LOSSES: readonly PlantedBug[] = [
   },
   {
     name: 'takes no answer of the relay for a yes',
-    seed: 8,
+    seed: 60,
     plant: inRelay((relay) => ({
       post: async (mail, signal) => {
         try {
@@ -118,7 +118,7 @@ export const PLANTED_LOSSES: readonly PlantedBug[] = [
   },
   {
     name: 'leaves its posts in the year in which its clock was',
-    seed: 28,
+    seed: 6,
     plant: inStore(() => ({ misdated: async () => [] })),
   },
   {
@@ -134,7 +134,7 @@ export const PLANTED_LOSSES: readonly PlantedBug[] = [
   },
   {
     name: 'loses the first message after each start',
-    seed: 11,
+    seed: 5,
     plant: inRelay((relay) => {
       let isFirst = true;
       return {
@@ -163,7 +163,7 @@ export const PLANTED_LOSSES: readonly PlantedBug[] = [
   },
   {
     name: 'believes what waited for a key as soon as the key comes',
-    seed: 9,
+    seed: 2,
     plant: (ports, disk) =>
       inVerifier((verifier) => ({
         verify: async (checks, signal) => {
