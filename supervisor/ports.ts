@@ -80,7 +80,8 @@ export interface TreeOptions {
   readonly attribute?: AsyncAttribution;
   /**
    * Caches what each event does in each state and replays it, wherever that is proved equivalent.
-   * Set to false to let XState compute every step. Default: true.
+   * By default, caching begins after a machine's first 30 uses. Set to true to begin at once, or
+   * to false to let XState compute every step.
    */
   readonly plans?: boolean;
   /**

@@ -50,11 +50,4 @@ export const CORRECTED: readonly Correction[] = [
     reason:
       'A damaged record or repeated crashes reset the actor, which lost acknowledged events. It is now suspended.',
   },
-  {
-    release: '2d2baccd',
-    file: 'specs/supervisor/plans/planned-machine.spec.ts',
-    results: ['planned > runs supervised machines (plans: true)'],
-    reason:
-      'The test requires plans from the first step, which slowed down short-lived machines. Their snapshots are the same.',
-  },
 ];

@@ -51,10 +51,13 @@ const PLANS: Plans = {
   isLean,
 };
 
+/** With `plans: true`, a machine is planned from its first use. */
+const EAGER_PLANS: Plans = { ...PLANS, plannedIfBusy: planned };
+
 /** Returns the plans if they work with the installed XState, and otherwise logs why not. */
-export function loadPlans(logger: Logger | undefined): Plans | undefined {
+export function loadPlans(logger: Logger | undefined, isEager = false): Plans | undefined {
   const incompatibility = findIncompatibility();
-  if (incompatibility === undefined) return PLANS;
+  if (incompatibility === undefined) return isEager ? EAGER_PLANS : PLANS;
   const message =
     `Precomputed steps are off, because XState ${XSTATE_VERSION} ${incompatibility}. Machines still work, ` +
     "at XState's normal speed. Update this package, or set `plans: false` to silence this warning.";

@@ -369,7 +369,12 @@ describe('planned', () => {
     expect(actor.getSnapshot().value).toMatchObject({ 0: 'a', 1: 'b', 2: 'b', 11: 'b', 12: 'b' });
   });
 
-  it.each([[true], [false]])('runs supervised machines (plans: %s)', async (plans) => {
+  it.each([
+    [true, 0],
+    // Planning begins after 30 uses, of which the start is two.
+    [undefined, 29],
+    [false, 100],
+  ])('runs supervised machines (plans: %s)', async (plans, stepsInXState) => {
     const machine = build({ on: { step: { actions: count } } });
     let taken = 0;
     const { transition } = machine;
@@ -381,7 +386,6 @@ describe('planned', () => {
     for (let at = 0; at < 100; at++) world.tree.send('root/a', { type: 'step' });
     await world.clock.advance(0);
     expect(world.tree.snapshotOf('root/a')).toMatchObject({ context: { n: 100 } });
-    // Planning begins after 30 uses, of which the start is two.
-    expect(taken).toBe(plans ? 29 : 100);
+    expect(taken).toBe(stepsInXState);
   });
 });
