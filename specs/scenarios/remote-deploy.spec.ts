@@ -12,6 +12,10 @@ import { eventually, nextOutput, until } from '../support/until.ts';
 const SERVICE = (text: string): string =>
   `require('http').createServer((_, answer) => answer.end('${text}')).listen(process.env.PORT, '127.0.0.1');`;
 
+/** The first sweep adds its mark at some time during these specs, so the mark is left out. */
+const filesInRepo = ({ home }): string[] =>
+  readdirSync(join(home, 'repo')).filter((name) => name !== '.swept-since');
+
 describe('mesh --host', needsSshd, () => {
   let server: SshServer;
   beforeAll(async () => {
@@ -75,7 +79,7 @@ describe('mesh --host', needsSshd, () => {
       'tool/package.json',
       '{"name":"tool","version":"1.0.0","scripts":{"start":"serve-it server.js"}}',
     );
-    const stored = (): number => readdirSync(join(server.home, 'repo')).length;
+    const stored = (): number => filesInRepo(server).length;
     for (const [text, packages] of [
       ['one', 2],
       ['two', 1],
@@ -115,11 +119,7 @@ describe('mesh --host', needsSshd, () => {
     expect(statSync(here('notes-data.tar.gz')).mode & 0o777).toBe(0o600);
     await ok('--host', 'server', 'data', 'import', 'notes', 'notes-data.tar.gz');
     // Nothing is left of what was lent.
-    expect(
-      readdirSync(join(server.home, 'repo')).filter(
-        (name) => !/\.spore$|^\.swept-since$/.test(name),
-      ),
-    ).toEqual([]);
+    expect(filesInRepo(server).filter((name) => !name.endsWith('.spore'))).toEqual([]);
   });
 
   it('reports the result of a deployment whose connection was lost', async () => {
@@ -153,7 +153,7 @@ describe('mesh --host', needsSshd, () => {
 
   it('leaves only a temporary file if the receiving process is killed', async () => {
     const repo = join(server.home, 'repo');
-    const before = readdirSync(repo).toSorted();
+    const before = filesInRepo(server);
     const temporary = (): string[] => readdirSync(repo).filter((name) => name.endsWith('.tmp'));
     const { MESH_HOME, PATH } = { MESH_HOME: server.home, PATH: process.env['PATH'] ?? '' };
     const child = startMeshCommand(['receive', 'shop'], {
@@ -180,7 +180,7 @@ describe('mesh --host', needsSshd, () => {
     put('shop/server.js', SERVICE('fourth'));
     await ok('--host', 'server', 'run', 'shop', './shop');
     expect(temporary()).toEqual([]);
-    expect(readdirSync(repo)).toHaveLength(before.length + 1);
+    expect(filesInRepo(server)).toHaveLength(before.length + 1);
   });
 
   it('reads the server from a variable or a file, and prints it first', async () => {
