@@ -319,6 +319,8 @@ async function takeExample(browser: Browser, folder: string): Promise<void> {
       ...process.env,
       PORT: '0',
       MESH_DATA_DIR: folder,
+      // Vite sets this variable to production when it builds a page in this process.
+      NODE_ENV: undefined,
       MODEL_URL: undefined,
       SHOP_URL: undefined,
     },
