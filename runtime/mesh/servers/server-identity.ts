@@ -11,6 +11,7 @@ import {
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import { urlHost } from '../../edge/listen-address.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { keyHashOf, type Authority } from './ca.ts';
@@ -74,6 +75,7 @@ export const createServerKey = (): string =>
 /** A server's identity files. Each is written atomically. */
 export class ServerIdentity {
   readonly folder: string;
+  readonly #inTurn = serialize();
   #settings: ServerSettings;
   #store: GivenStore | undefined;
   #tls: { readonly ca: string; readonly cert: string; readonly key: string };
@@ -194,11 +196,14 @@ export class ServerIdentity {
     this.#certificate = undefined;
   }
 
-  async change(change: Partial<ServerSettings>): Promise<void> {
-    const next = { ...this.#settings, ...change };
-    if (JSON.stringify(next) === JSON.stringify(this.#settings)) return;
-    await write(this.folder, 'machine.json', JSON.stringify(next));
-    this.#settings = next;
+  /** Changes run one at a time, because a command can coincide with a periodic task. */
+  change(change: Partial<ServerSettings>): Promise<void> {
+    return this.#inTurn(async () => {
+      const next = { ...this.#settings, ...change };
+      if (JSON.stringify(next) === JSON.stringify(this.#settings)) return;
+      await write(this.folder, 'machine.json', JSON.stringify(next));
+      this.#settings = next;
+    });
   }
 }
 
