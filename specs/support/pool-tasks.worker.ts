@@ -3,6 +3,7 @@ import { appendFileSync, readFileSync } from 'node:fs';
 import { getCompileCacheDir } from 'node:module';
 import { TerminalError } from '../../machines/kernel/coded-error.ts';
 import type { Progress } from '../../runtime/system/pool/task.worker.ts';
+import { uninterrupted } from '../../runtime/system/pool/termination.ts';
 
 export type PoolTask =
   | { readonly do: 'echo'; readonly value: unknown }
@@ -14,6 +15,8 @@ export type PoolTask =
   | { readonly do: 'throwLater'; readonly log: string }
   /** Counts in `cells[0]` until `cells[1]` is set. */
   | { readonly do: 'spin'; readonly cells: Int32Array }
+  /** Counts the begun sections in `cells[0]`, and the completed ones in `cells[1]`. */
+  | { readonly do: 'repeatSections'; readonly cells: Int32Array }
   | { readonly do: 'report'; readonly forMs: number }
   | { readonly do: 'fill'; readonly bytes: Uint8Array };
 
@@ -44,6 +47,8 @@ export function run(task: PoolTask, progress: Progress): unknown {
       return HANG;
     case 'spin':
       return spin(task.cells);
+    case 'repeatSections':
+      return repeatSections(task.cells);
     case 'report':
       return report(task.forMs, progress);
     case 'fill':
@@ -67,6 +72,15 @@ function exhaustMemory(): number {
 function spin(cells: Int32Array): number {
   while (Atomics.load(cells, 1) === 0) Atomics.add(cells, 0, 1);
   return Atomics.load(cells, 0);
+}
+
+function repeatSections(cells: Int32Array): never {
+  for (;;)
+    uninterrupted(() => {
+      Atomics.add(cells, 0, 1);
+      Atomics.wait(cells, 1, cells[1], 20);
+      Atomics.add(cells, 1, 1);
+    });
 }
 
 function report(forMs: number, progress: Progress): number {

@@ -5,6 +5,7 @@
 import type { MessagePort } from 'node:worker_threads';
 import { CodedError, type ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import { poolError } from '../../../machines/pool/errors.ts';
+import { useTerminationCell } from './termination.ts';
 
 /** Reports that `done` of `total` units are complete. Throttled to one report per 50 ms. */
 export type Progress = (done: number, total: number) => void;
@@ -22,6 +23,8 @@ export interface WorkerRequest {
   readonly payload: unknown;
   /** The port for progress reports. Absent if there is no listener. */
   readonly progress?: MessagePort;
+  /** The cell of the task's `TerminationGuard`. Only for `bulk`. */
+  readonly terminationCell?: Int32Array;
 }
 
 export type WorkerReply =
@@ -34,6 +37,7 @@ const PROGRESS_INTERVAL_MS = 50;
 const loaded = new Map<string, Run<unknown, unknown>>();
 
 export default async function runRequest(request: WorkerRequest): Promise<unknown> {
+  useTerminationCell(request.terminationCell);
   try {
     const run = loaded.get(request.module) ?? (await load(request.module));
     const outcome = await run(request.payload, progressTo(request.progress));

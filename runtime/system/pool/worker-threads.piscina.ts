@@ -13,6 +13,7 @@ import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { poolError } from '../../../machines/pool/errors.ts';
 import type { WorkerPoolFact } from '../../../machines/pool/worker-pool.machine.ts';
 import type { WorkerReply, WorkerRequest } from './task.worker.ts';
+import { TerminationGuard } from './termination.ts';
 import { workerModule } from './worker-module.ts';
 
 export type Lane = 'verify' | 'bulk';
@@ -98,6 +99,7 @@ class ThreadLane {
   readonly #live = new Set<Worker>();
   /** Threads that are being terminated deliberately. */
   readonly #dismissed = new WeakSet<Worker>();
+  readonly #guards = new Set<TerminationGuard>();
   #lastFailure: Error | undefined;
   /** Why no worker could start. It explains a failed task better than the termination that follows. */
   #startFailure: Error | undefined;
@@ -147,10 +149,9 @@ class ThreadLane {
   async run({ request, transfer, signal }: ThreadRequest): Promise<unknown> {
     this.#given++;
     try {
-      const reply = await this.#piscina.run(request, {
-        transferList: [...transfer],
-        ...(signal === undefined ? {} : { signal }),
-      });
+      const reply = await (signal === undefined
+        ? this.#piscina.run(request, { transferList: [...transfer] })
+        : this.#runCancellable(request, transfer, signal));
       if (reply.ok) return reply.value;
       throw CodedError.fromJSON(reply.error);
     } catch (thrown) {
@@ -162,8 +163,32 @@ class ThreadLane {
     }
   }
 
+  async #runCancellable(
+    request: WorkerRequest,
+    transfer: ThreadRequest['transfer'],
+    signal: AbortSignal,
+  ): Promise<WorkerReply> {
+    const guard = new TerminationGuard();
+    const termination = new AbortController();
+    const cancel = (): void => void guard.whenSafe().then(() => termination.abort());
+    this.#guards.add(guard);
+    signal.addEventListener('abort', cancel);
+
+    try {
+      return await this.#piscina.run(
+        { ...request, terminationCell: guard.cell },
+        { transferList: [...transfer], signal: signal.aborted ? signal : termination.signal },
+      );
+    } finally {
+      signal.removeEventListener('abort', cancel);
+      this.#guards.delete(guard);
+    }
+  }
+
   async end(): Promise<void> {
     this.#isEnding = true;
+    await Promise.all([...this.#guards].map((guard) => guard.whenSafe()));
+
     const exits = [...this.#live].map((worker) => exited(worker));
     await this.#piscina.destroy();
     await Promise.all(exits);

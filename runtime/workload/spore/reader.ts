@@ -17,6 +17,7 @@ import {
   FOLDER_BYTES_MAX,
   MANIFEST_BYTES_MAX,
 } from '../../../machines/workload/spore-limits.ts';
+import { uninterrupted } from '../../system/pool/termination.ts';
 import { openRegular, readFully, tooLarge, writeFully } from './file-identity.ts';
 import { KIND_BYTES, notASpore } from './file-kind.ts';
 import {
@@ -376,7 +377,7 @@ function inflated(packed: Buffer, entry: Entry): Buffer {
     // Use a single chunk to avoid concatenation. One byte too many fails immediately.
     const chunkSize = Math.max(64, entry.bytes + 1);
     const options = { info: true, maxOutputLength: Math.max(1, entry.bytes), chunkSize };
-    result = inflateRawSync(packed, options) as unknown as typeof result;
+    result = uninterrupted(() => inflateRawSync(packed, options)) as unknown as typeof result;
   } catch (cause) {
     throw dataError(entry, 'its compressed data is damaged, or longer than its headers say', cause);
   }
@@ -414,7 +415,7 @@ async function inflateStream(
 ): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const source = Readable.from(packed, { objectMode: false }).on('error', reject);
-  const inflate = createInflateRaw({ chunkSize: CHUNK_BYTES });
+  const inflate = uninterrupted(() => createInflateRaw({ chunkSize: CHUNK_BYTES }));
   inflate.on('error', (cause) => reject(dataError(entry, 'its compressed data is damaged', cause)));
   const sink = new Writable({
     highWaterMark: 4 * CHUNK_BYTES,

@@ -7,6 +7,7 @@ import { createHash, hash } from 'node:crypto';
 import { closeSync } from 'node:fs';
 import { constants, crc32, deflateRawSync } from 'node:zlib';
 import type { Progress } from '../../system/pool/task.worker.ts';
+import { uninterrupted } from '../../system/pool/termination.ts';
 import {
   changedError,
   contentOf,
@@ -120,7 +121,9 @@ function deflate(bytes: Buffer): Buffer {
   const windowBits = Math.min(15, Math.max(9, 32 - Math.clz32(bytes.length)));
   const memLevel = windowBits - 6;
   const chunkSize = Math.max(64, bytes.length + 1024);
-  return deflateRawSync(bytes, { level: LEVEL, windowBits, memLevel, chunkSize });
+  return uninterrupted(() =>
+    deflateRawSync(bytes, { level: LEVEL, windowBits, memLevel, chunkSize }),
+  );
 }
 
 export function digestFile(fd: number, { place, file, into }: DigestPayload, progress: Progress) {
@@ -163,13 +166,14 @@ export function deflateSegment(fd: number, payload: DeflatePayload) {
     const finishFlush =
       isLast && end === input.length ? constants.Z_FINISH : constants.Z_SYNC_FLUSH;
     const dictionary = input.subarray(Math.max(0, start - WINDOW_BYTES), start);
-    const block = deflateRawSync(input.subarray(start, end), {
+    const options = {
       level: LEVEL,
       memLevel: 9,
       chunkSize: BLOCK_BYTES + 1024,
       finishFlush,
       ...(dictionary.length > 0 ? { dictionary } : {}),
-    });
+    };
+    const block = uninterrupted(() => deflateRawSync(input.subarray(start, end), options));
     // Throws a RangeError where `copy` would silently write less.
     out.set(block, deflatedBytes);
     deflatedBytes += block.length;
