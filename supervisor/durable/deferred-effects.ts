@@ -37,7 +37,8 @@ export function deferEffects(durability: DurableActor, cell: Cell, actor: ActorI
   const deferAction = (action: CustomAction): void => {
     // With nothing to execute, XState only reports the action to its observers.
     if (actor.system._isInspected) actionExecutor({ ...action, exec: undefined });
-    if (!commitsReply(durability, cell, action)) defer(() => performChecked(durability, action));
+    if (!commitsReply(durability, cell, action))
+      defer(() => performChecked(durability, cell, action));
   };
   scope.emit = (event) => defer(() => emit(event));
   scope.actionExecutor = (action) => {

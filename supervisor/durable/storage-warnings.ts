@@ -1,5 +1,6 @@
 /** Warns about values that storage changes, and about calls that do less than they seem to. */
 import type { Clock } from '../../machines/kernel/clock.ts';
+import type { Cell } from '../delivery/cell.ts';
 import { LimitedWarnings } from '../delivery/warnings.ts';
 import type { Logger } from '../ports.ts';
 import { REPLY_BUILDERS } from '../reply.ts';
@@ -79,9 +80,9 @@ export class StorageWarnings {
   }
 }
 
-/** Comparing contexts makes a step about a third slower, so an action that changes none is trusted after a while. */
+/** Comparing around each action gives an exact warning, but makes a step about a third slower. */
 const RUNS_CHECKED = 100;
-/** With a large context, an action is trusted sooner: after this many keys and values. */
+/** With a large context, these comparisons end sooner: after this many keys and values. */
 const DETAILS_CHECKED = 200_000;
 /** The limit per process, for programs that generate the names of their actions. */
 const ACTIONS_MAX = 10_000;
@@ -89,7 +90,6 @@ const ACTIONS_MAX = 10_000;
 const DEPTH_MAX = 200;
 
 interface CheckBudget {
-  /** Infinite for an action that has changed a context. */
   detailsLeft: number;
 }
 
@@ -98,67 +98,109 @@ const byFunction = new WeakMap<object, CheckBudget>();
 /** `enqueueActions` can create new functions in every step, but their source stays the same. */
 const bySource = new Map<string, CheckBudget>();
 
-function budgetOf({ exec, type }: CustomAction): CheckBudget {
-  if (exec === undefined) return TRUSTED;
+function budgetOf(type: string, exec: NonNullable<CustomAction['exec']>): CheckBudget {
   const known = byFunction.get(exec);
   if (known) return known;
 
   const source = `${type} ${exec.toString()}`;
-  if (!bySource.has(source) && bySource.size < ACTIONS_MAX && !REPLY_BUILDERS.has(exec))
+  if (!bySource.has(source) && bySource.size < ACTIONS_MAX)
     bySource.set(source, { detailsLeft: DETAILS_CHECKED });
   const budget = bySource.get(source) ?? TRUSTED;
   byFunction.set(exec, budget);
   return budget;
 }
 
-/** Runs an action after its commit, and tells the actor if the action changes the context in place. */
-export function performChecked(actor: DurableActor, action: CustomAction): void {
-  const budget = budgetOf(action);
-  if (budget.detailsLeft <= 0) return perform(action);
-  if (budget.detailsLeft === Infinity && actor.isChangedInPlace) return perform(action);
+/** Detects whether some actions change the `context` of a snapshot, or of their arguments, in place. */
+export class WatchedContext {
+  readonly actions: string[];
+  /** The number of keys and values at any depth. */
+  size = 0;
+  readonly #actor: DurableActor;
+  readonly #context: unknown;
+  /** The first scan lists the keys and values, and the second compares them. */
+  readonly #details: unknown[] = [];
+  #isChanged = false;
 
-  const { context } = action.info as { context: unknown };
-  const hasParts = actor.splitter !== undefined;
-  const before = detailsOf(context, hasParts);
-  perform(action);
-  const after = detailsOf(context, hasParts);
-  budget.detailsLeft -= Math.max(before.length, DETAILS_CHECKED / RUNS_CHECKED);
-  if (after.length === before.length && after.every((detail, at) => Object.is(detail, before[at])))
-    return;
+  constructor(actor: DurableActor, holder: unknown, firstAction: string) {
+    this.#actor = actor;
+    this.#context = (holder as { context?: unknown } | undefined)?.context;
+    this.actions = [firstAction];
+    this.#scan();
+  }
 
-  budget.detailsLeft = Infinity;
-  actor.isChangedInPlace = true;
-  actor.lossPolicy.onLoss?.(`${actor.tag.machine} context`, [
-    `some of the changes that the action "${action.type}" makes without \`assign\`, because it runs after the commit`,
-  ]);
-}
+  /** Returns true, and warns, if the context has changed. */
+  checkForChange(): boolean {
+    const sizeBefore = this.size;
+    this.#scan();
+    if (this.size === sizeBefore && !this.#isChanged) return false;
 
-/** Lists the keys and values at any depth. Actor refs and the frozen items of parts are not searched. */
-function detailsOf(context: unknown, hasParts: boolean): unknown[] {
-  const details: unknown[] = [];
-  const visit = (value: unknown, depth: number): void => {
-    details.push(value);
-    if (typeof value !== 'object' || value === null || (hasParts && Object.isFrozen(value))) return;
+    const suspects = [...new Set(this.actions)].join('" or "');
+    this.#actor.lossPolicy.onLoss?.(`${this.#actor.tag.machine} context`, [
+      `some of the changes that the action "${suspects}" makes without \`assign\`, because it runs after the commit`,
+    ]);
+    return true;
+  }
+
+  #scan(): void {
+    this.size = 0;
+    try {
+      this.#visit(this.#context, 0);
+    } catch {
+      // The context cannot be stored, which the next step reports.
+    }
+  }
+
+  #note(detail: unknown): void {
+    const at = this.size++;
+    if (at === this.#details.length) this.#details.push(detail);
+    else if (detail !== this.#details[at])
+      this.#isChanged ||= !Object.is(detail, this.#details[at]);
+  }
+
+  #visit(value: unknown, depth: number): void {
+    this.#note(value);
+    if (typeof value === 'object' && value !== null) this.#visitItems(value, depth + 1);
+  }
+
+  /** Actor refs and the frozen items of parts are not searched. */
+  #visitItems(value: object, depth: number): void {
+    if (this.#actor.splitter && Object.isFrozen(value)) return;
     if (depth > DEPTH_MAX) throw new RangeError('The context is nested too deeply.');
 
-    if (Array.isArray(value) || value instanceof Set)
-      for (const item of value) visit(item, depth + 1);
+    if (Array.isArray(value)) for (const item of value) this.#visit(item, depth);
     else if (isPlainObject(value) || Object.getPrototypeOf(value) === null)
       for (const key in value) {
-        details.push(key);
-        visit((value as Record<string, unknown>)[key], depth + 1);
+        this.#note(key);
+        this.#visit((value as Record<string, unknown>)[key], depth);
       }
+    else if (value instanceof Set) for (const item of value) this.#visit(item, depth);
     else if (value instanceof Map)
-      for (const entry of value) for (const side of entry) visit(side, depth + 1);
-    else if (value instanceof Date) details.push(value.getTime());
+      for (const entry of value) for (const side of entry) this.#visit(side, depth);
+    else if (value instanceof Date) this.#note(value.getTime());
     // This marks the end of the collection.
-    details.push(value);
-  };
-
-  try {
-    visit(context, 0);
-  } catch {
-    // The context cannot be stored, which the next step reports.
+    this.#note(value);
   }
-  return details;
+}
+
+/**
+ * Runs an action after its commit. The machine's context is compared once for all the actions of a
+ * commit, so that a change in place is stored.
+ */
+export function performChecked(actor: DurableActor, cell: Cell, action: CustomAction): void {
+  const { exec, info, type } = action;
+  if (exec === undefined || REPLY_BUILDERS.has(exec)) return perform(action);
+
+  const contexts = (actor.watchedContexts ??= new Map<Cell, WatchedContext>());
+  const current = contexts.get(cell);
+  if (current) current.actions.push(type);
+  else contexts.set(cell, new WatchedContext(actor, cell.actor?.getSnapshot(), type));
+
+  const budget = budgetOf(type, exec);
+  if (budget.detailsLeft <= 0) return perform(action);
+
+  // The action's own context is an older object if an `assign` has followed it.
+  const own = new WatchedContext(actor, info, type);
+  perform(action);
+  budget.detailsLeft -= Math.max(own.size, DETAILS_CHECKED / RUNS_CHECKED);
+  own.checkForChange();
 }

@@ -46,6 +46,18 @@ describe.each([
     expect((await contextIn(app)).rows[0]).toBe(111);
   });
 
+  it('has a change stored that first happens after hundreds of runs', async () => {
+    const actions = ({ context, event }) => event.type === 't.rare' && context.rows.pop();
+    const logic = logicOf({ 't.*': { actions } });
+    await using app = releases(kind);
+    await app.start(logic);
+    await app.send(ACTOR, ...Array(200).fill('t.usual'));
+    await app.send(ACTOR, 't.rare');
+
+    await app.start(logic);
+    expect((await contextIn(app)).rows).toHaveLength(1_999);
+  });
+
   it('may keep a live object there until the next step', async () => {
     const open = ({ context }) => (context.socket = { close: () => 'closed' });
     const close = assign({ socket: ({ context }) => context.socket.close() });
