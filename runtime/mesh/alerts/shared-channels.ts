@@ -6,7 +6,7 @@
 import { z } from 'zod';
 import type { MeshParts } from '../compose.ts';
 import type { RemovedServer } from '../servers/ca.ts';
-import { retryEtcd } from '../servers/servers.ts';
+import { retryEtcd } from '../servers/quorum.ts';
 import { channelsSchema } from './alert-file.ts';
 import type { Channel } from './channels.ts';
 import type { Members } from './removed-servers.ts';

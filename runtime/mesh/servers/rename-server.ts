@@ -3,6 +3,7 @@ import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { EtcdClient, EtcdPut, EtcdRecord } from '../../system/etcd/etcd-client.ts';
 import { Database } from '../../workload/fabric/database.ts';
 import { keyHashOf } from './ca.ts';
+import { withQuorum } from './quorum.ts';
 import type { ServerIdentity } from './server-identity.ts';
 
 /** Other servers may be writing to etcd at the same time. */
@@ -41,7 +42,7 @@ export async function renameServer(
   const { name: from, nextName: to = from, nodes: before, members } = identity.settings;
   const after = agentNamesOf(to, before.length);
   const agents = new Map(before.map((agent, at) => [agent, after[at] ?? agent]));
-  await renameInEtcd(identity, etcd, { from, to, agents });
+  await withQuorum(() => renameInEtcd(identity, etcd, { from, to, agents }));
   const db = new Database(fabric, clock);
   try {
     db.write(() => {
