@@ -3,7 +3,8 @@
  * database. The kernel releases it when the holder dies, even by SIGKILL, so a lock can never go
  * stale.
  */
-import { writeFileSync } from 'node:fs';
+import { closeSync, fchownSync, openSync, statSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { SQLITE, sqliteCodeOf } from './database.ts';
@@ -46,9 +47,21 @@ function makeLockFile(path: string): void {
   try {
     // `wx` never opens an existing file. Closing any descriptor of the lock file would release a
     // lock that this process holds (fcntl(2), "Advisory record locking").
-    writeFileSync(path, '', { flag: 'wx', mode: 0o600 });
+    const fd = openSync(path, 'wx', 0o600);
+    if (process.geteuid?.() === 0) giveToOwnerOf(dirname(path), fd);
+    closeSync(fd);
   } catch (cause) {
     if (codeOf(cause) !== 'EEXIST') throw cause;
+  }
+}
+
+/** Otherwise, one command that root runs would lock a user out of their own directory. */
+function giveToOwnerOf(folder: string, fd: number): void {
+  try {
+    const { uid, gid } = statSync(folder);
+    if (uid !== 0) fchownSync(fd, uid, gid);
+  } catch {
+    // Some file systems and user namespaces refuse this, and the lock works without it.
   }
 }
 
