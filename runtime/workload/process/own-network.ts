@@ -7,16 +7,10 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import {
-  closeSync,
-  existsSync,
-  openSync,
-  readFileSync,
-  readlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { closeSync, openSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
 import { LINK_ROUTE, natProgram } from '../image/links.ts';
@@ -25,17 +19,16 @@ import { systemProgram } from '../image/support.ts';
 import { SUB_IDS } from '../image/users.ts';
 import { inheritedFds } from './inherited-fds.ts';
 import {
-  relayCommand,
+  nodeRelayCommand,
+  perlRelayCommand,
   relayUser,
-  startRelays,
+  startNodeRelays,
   type Forward,
   type Forwards,
-  type OutwardListener,
 } from './port-relays.ts';
 import { listPids, orNull, parentOf } from './proc.ts';
 import { canMark } from './process-mark.ts';
 import { programOnPath } from './program.ts';
-import { isWakingRelay, waitingRelay } from './waiting-relay.ts';
 
 /** Each tool normally finishes in a few milliseconds. */
 const TOOL_TIMEOUT_MS = 10_000;
@@ -47,8 +40,8 @@ const ADDRESSES = ['-a', '169.254.2.1', '-n', '24', '-g', '169.254.2.2'];
 const NAME_SERVER = '169.254.2.3';
 const MAC = ['-M', '9a:55:9a:55:9a:55'];
 const INTERFACE = 'mesh';
-/** Every Debian system has it. A `perl` on the PATH may be a shim that needs the user's environment. */
-const PERL = '/usr/bin/perl';
+/** An exit code that neither pasta nor the shell uses. */
+const RELAY_FAILED = 99;
 /** The servers that systemd-resolved asks on behalf of its stub at 127.0.0.53. */
 const UPSTREAM_SERVERS = '/run/systemd/resolve/resolv.conf';
 
@@ -59,6 +52,10 @@ const namespaceOf = (pid: number | 'self'): string | null =>
 /** Whether the process is in a different network namespace from this process. */
 export const hasOwnNetwork = (pid: number): boolean =>
   ![null, namespaceOf('self')].includes(namespaceOf(pid));
+
+/** A relay that 0.5.0 started executes its descriptor 3 at first use, and briefly has no command line. */
+const isWakingRelay = (pid: number): boolean =>
+  orNull(() => readlinkSync(`/proc/${pid}/exe`) === readlinkSync(`/proc/${pid}/fd/3`)) ?? false;
 
 /**
  * Returns the ports that the process forwards to an instance, or null if it is not a pasta process
@@ -104,7 +101,7 @@ function startTool(
   [file = '', ...args]: readonly string[],
   input: number | 'pipe' | 'ignore' | 'ipc',
   output: number | 'pipe' = 'pipe',
-  { timeout = TOOL_TIMEOUT_MS, fds = [] }: { timeout?: number; fds?: readonly number[] } = {},
+  timeout = TOOL_TIMEOUT_MS,
 ): ChildProcess {
   using opened = new DisposableStack();
   const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
@@ -113,7 +110,6 @@ function startTool(
     while (stdio.length < fd) stdio.push('ignore');
     stdio[fd] = nothing;
   }
-  stdio.splice(3, fds.length, ...fds);
   const env = { PATH: process.env['PATH'] ?? '' };
   return spawn(file, args, { stdio, env, cwd: '/', detached: true, timeout });
 }
@@ -124,14 +120,18 @@ function startTool(
  */
 async function failureOf(tool: ChildProcess, harmless?: RegExp): Promise<string | null> {
   tool.stdout?.resume();
-  const [stderr, [code]] = await Promise.all([
-    tool.stderr === null ? '' : text(tool.stderr),
-    once(tool, 'exit') as Promise<[number | null]>,
-  ]);
+  const output = tool.stderr === null ? '' : text(tool.stderr).catch(errorMessage);
+  const [code] = (await once(tool, 'exit')) as [number | null];
+  if (tool.killed) {
+    // A child of the tool would keep running, and keep its stderr open.
+    orNull(() => process.kill(-Number(tool.pid), 'SIGKILL'));
+    return 'it did not finish in time';
+  }
+
+  const stderr = await output;
   const lines = stderr.split('\n').filter((line) => !/^$|syslog|^Command failed -/.test(line));
   const faults = lines.filter((line) => !harmless?.test(line));
   if (code === 0 || (code !== null && lines.length > 0 && faults.length === 0)) return null;
-  if (tool.killed) return 'it did not finish in time';
   // Newer versions of pasta print the cause, and then the step that failed.
   return faults.slice(-2).join('; ') || `it exited with code ${code}`;
 }
@@ -152,14 +152,39 @@ async function addRoutes(pid: number, lines: readonly string[], family: string) 
   if (reason !== null) throw failure(`ip reported: ${reason}`);
 }
 
+const marked = (mark: string): string[] => ['prlimit', `--locks=${mark}`, '--'];
+const hasPorts = ({ inward, outward }: Forwards): boolean => inward.length + outward.length > 0;
+const relayFailure = (why: string): Error => failure(`the port relay did not start: ${why}`);
+
+/** Returns null if no relay is needed, or if Perl cannot run it. */
+function perlRelayLine(pid: number, forwards: Forwards): string[] | null {
+  const command = hasPorts(forwards) ? perlRelayCommand(pid, forwards) : null;
+  return command && [...command, ...forwardOptions(INTERFACE, forwards.inward)];
+}
+
+/** Returns a wrapper that runs `relay` after its command. A second spawn would cost the runtime far more. */
+const followedBy = (relay: readonly string[]): string[] => [
+  'sh',
+  '-c',
+  `"$@" || exit; ${relay.map(shellWord).join(' ')} </dev/null || exit ${RELAY_FAILED}`,
+  'sh',
+];
+
 /**
- * Starts pasta for the network namespace of `pid`, and returns the name of its network device. pasta
- * is ready once it forks.
+ * Starts pasta and then `relay` for the network namespace of `pid`, and returns the name of its
+ * network device. pasta is ready once it forks.
  */
-async function connect(pid: number, mark: string, options: readonly string[]): Promise<string> {
+async function connect(
+  pid: number,
+  mark: string,
+  options: readonly string[],
+  relay: readonly string[] | null,
+): Promise<string> {
   const device = `${INTERFACE}${randomBytes(4).toString('hex')}`;
   const line = [
-    ['prlimit', `--locks=${mark}`, '--', 'pasta', '--quiet', '--no-map-gw'],
+    marked(mark),
+    relay === null ? [] : followedBy(relay),
+    ['pasta', '--quiet', '--no-map-gw'],
     forwardOptions(device, []),
     ['-T', 'none', '-u', 'none', '-U', 'none', '--config-net', ...ADDRESSES, ...options],
     // pasta drops the capability to inspect root's processes before it opens the namespace, so pass
@@ -175,41 +200,34 @@ async function connect(pid: number, mark: string, options: readonly string[]): P
   const faults = new Set<string>();
   // pasta expects an interface with a default route, which a server may not have.
   for (const variant of [[], ['-i', 'lo', ...MAC]]) {
-    const reason = await failureOf(startTool([...line, ...variant], namespace, user));
+    const tool = startTool([...line, ...variant], namespace, user);
+    const reason = await failureOf(tool);
     if (reason === null) return device;
+    if (tool.exitCode === RELAY_FAILED) throw relayFailure(reason);
     faults.add(reason);
   }
   throw failure(`pasta reported: ${[...faults].join('; ')}`);
 }
 
-async function startWaitingRelay(mark: string, listeners: readonly OutwardListener[]) {
-  using opened = new DisposableStack();
-  const { args, input, fds } = waitingRelay(listeners, opened);
-  const line = [
-    'prlimit',
-    `--locks=${mark}`,
-    '--',
-    PERL,
-    ...args,
-    ...forwardOptions(INTERFACE, []),
-  ];
-  const reason = await failureOf(startTool(line, input, 'pipe', { fds }));
-  if (reason !== null) throw new Error(reason);
-}
-
 /** Like pasta, the relays leave their parent, which may replace itself and then not reap them. */
 async function connectByRelays(pid: number, mark: string, forwards: Forwards): Promise<void> {
-  const command = ['prlimit', `--locks=${mark}`, '--', 'setsid', '--fork', ...relayCommand()];
+  if (!hasPorts(forwards)) return;
+  const perl = perlRelayLine(pid, forwards);
+  if (perl !== null) {
+    const reason = await failureOf(startTool([...marked(mark), ...perl], 'ignore'));
+    if (reason !== null) throw relayFailure(reason);
+    return;
+  }
+
+  const command = [...marked(mark), 'setsid', '--fork', ...nodeRelayCommand()];
   const line = (inward: readonly Forward[]) => [...command, ...forwardOptions(INTERFACE, inward)];
   // Without inward ports, the inner relay only creates listeners and exits, so it is no forwarder.
   const inner = forwards.inward.length > 0 ? line(forwards.inward) : command;
-  const waits = forwards.mayWait === true && existsSync(PERL);
-  await startRelays(forwards, {
+  await startNodeRelays(forwards, {
     inside: () => startTool([...enterOf(pid), '--', ...inner], 'ipc'),
     outside: () => startTool(line([]), 'ipc'),
-    waiting: waits ? (listeners) => startWaitingRelay(mark, listeners) : null,
   }).catch((error: unknown) => {
-    throw failure(`the port relay did not start: ${errorMessage(error)}`);
+    throw relayFailure(errorMessage(error));
   });
 }
 
@@ -292,7 +310,7 @@ export async function openNetwork(
     ].flat(),
     'pipe',
     'pipe',
-    { timeout: HOLD_TIMEOUT_MS },
+    HOLD_TIMEOUT_MS,
   );
   using cleanup = new DisposableStack();
   cleanup.defer(() => void holder.stdin?.destroy());
@@ -306,7 +324,9 @@ export async function openNetwork(
   const { pid } = holder;
   if (reason !== null || pid === undefined) throw failure(reason ?? 'unshare did not start');
   const names = settings?.includes(NAME_SERVER) ? ['--dns-forward', NAME_SERVER] : [];
-  const device = await connect(pid, mark, names);
+  // The relays may precede the routes, because no program runs in the namespace yet.
+  const perlRelay = perlRelayLine(pid, forwards);
+  const device = await connect(pid, mark, names, perlRelay);
   if (isForImage) {
     const ports = forwards.inward.map(({ to }) => to);
     const hasIpv6 = orNull(() => readFileSync(`/proc/${pid}/net/if_inet6`))?.includes(' lo');
@@ -325,7 +345,7 @@ export async function openNetwork(
     const stderr = await failureOf(iptables);
     if (stderr !== null) throw failure(`iptables reported: ${stderr}`);
   }
-  await connectByRelays(pid, mark, forwards);
+  if (perlRelay === null) await connectByRelays(pid, mark, forwards);
 
   const resources = cleanup.move();
   const enter = enterOf(pid);

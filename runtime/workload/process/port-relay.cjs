@@ -1,4 +1,4 @@
-// Relays TCP connections between two network namespaces; port-relays.ts starts it. A socket stays
+// Does the work of port-relay.pl on a server without Perl; port-relays.ts starts it. A socket stays
 // in the namespace where it was created, so this process accepts connections on listeners from the
 // other namespace, and connects in its own. It is JavaScript, because stripping types would double
 // the time and memory that it takes to start.
@@ -78,12 +78,6 @@ function relay(handle, address) {
   server.connect(address);
 }
 
-/** Only a socket that is created from its handle can read into a buffer of ours. */
-function accept({ _handle: listener }, address) {
-  listener.onconnection = (error, handle) => error || relay(handle, address);
-  listener.listen(BACKLOG);
-}
-
 /** Each request gets one reply. */
 const requests = {
   /** Replies with a listener in this namespace, or without one if the address is not available. */
@@ -93,8 +87,10 @@ const requests = {
     listener.listen(address, () => process.send('listening', listener, () => listener.close()));
   },
 
-  serve(address, listener) {
-    accept(listener, address);
+  /** Only a socket that is created from its handle can read into a buffer of ours. */
+  serve(address, { _handle: listener }) {
+    listener.onconnection = (error, handle) => error || relay(handle, address);
+    listener.listen(BACKLOG);
     process.send('serving');
   },
 };
@@ -104,14 +100,6 @@ if (user > 0) {
   process.setgroups([]);
   process.setgid(user);
   process.setuid(user);
-}
-
-// An argument FD>PORT names a listener that was inherited; see waiting-relay.ts.
-for (const inherited of process.argv.filter((word) => /^\d+>\d+$/.test(word))) {
-  const [fd, port] = inherited.split('>').map(Number);
-  const listener = createServer().listen({ fd }, () =>
-    accept(listener, { host: '127.0.0.1', port }),
-  );
 }
 
 process.on('message', ({ type, address }, listener) => requests[type](address, listener));

@@ -4,16 +4,20 @@
  */
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import type { Address } from '../../../actors/workload/ports/process.ts';
 import { appUser } from './app-user.ts';
 
+/** Every Debian system has it. A `perl` on the PATH may be a shim that needs the user's environment. */
+const PERL = '/usr/bin/perl';
+/** port-relay.pl has the system call numbers of these. */
+const PERL_ARCHITECTURES = new Set(['x64', 'arm64']);
 /** Node starts in a fraction of a second, unless the server is overloaded. */
 const REPLY_TIMEOUT_MS = 30_000;
 /** The relay's heap counts towards the instance's memory limit. */
-export const NODE_OPTIONS = ['--max-semi-space-size=1', '--v8-pool-size=1', '--disable-sigusr1'];
-export const RELAY_SCRIPT = fileURLToPath(new URL('port-relay.cjs', import.meta.url));
+const NODE_OPTIONS = ['--max-semi-space-size=1', '--v8-pool-size=1', '--disable-sigusr1'];
 
 /** A host loopback port that is forwarded to a port of the instance. */
 export interface Forward extends Address {
@@ -29,32 +33,29 @@ export interface Forwards {
   readonly outward: readonly (number | string)[];
   /** The NAT rules for an image's links. */
   readonly nat?: string;
-  /** Whether the relay of the outward ports may start at their first connection. */
-  readonly mayWait?: boolean;
-}
-
-/** A listener in the instance's network, whose connections go to the host's loopback port `to`. */
-export interface OutwardListener {
-  readonly listener: Server;
-  readonly to: number;
 }
 
 /** The relays of a root mesh have a user of their own. With 0, they keep the mesh's user. */
 export const relayUser = (): number => appUser('', 'port relay') ?? 0;
 
-export const relayCommand = (): string[] => [
+/** Returns the command that starts both relays for the network of `pid`, or null if Perl cannot. */
+export function perlRelayCommand(pid: number, { outward }: Forwards): string[] | null {
+  if (!PERL_ARCHITECTURES.has(process.arch) || !existsSync(PERL)) return null;
+  const script = fileURLToPath(new URL('port-relay.pl', import.meta.url));
+  return [PERL, script, process.arch, relayUser(), pid, ...outward].map(String);
+}
+
+export const nodeRelayCommand = (): string[] => [
   process.execPath,
   ...NODE_OPTIONS,
-  RELAY_SCRIPT,
+  fileURLToPath(new URL('port-relay.cjs', import.meta.url)),
   String(relayUser()),
 ];
 
+/** Each function starts `nodeRelayCommand` with an IPC channel, in or outside the instance's network. */
 interface RelayStarters {
-  /** These two start `relayCommand` with an IPC channel, in or outside the instance's network. */
   inside(): ChildProcess;
   outside(): ChildProcess;
-  /** Replaces `outside`. Use it only while no program in the network can connect yet. */
-  readonly waiting: ((listeners: readonly OutwardListener[]) => Promise<void>) | null;
 }
 
 /** Once the channel is closed, the relay runs for as long as it has a listener. */
@@ -88,10 +89,9 @@ function channelTo(relay: ChildProcess) {
 }
 
 /** Starts one relay for each direction that has ports, and resolves when they accept connections. */
-export async function startRelays({ inward, outward }: Forwards, start: RelayStarters) {
-  if (inward.length + outward.length === 0) return;
+export async function startNodeRelays({ inward, outward }: Forwards, start: RelayStarters) {
   using inside = channelTo(start.inside());
-  using outside = outward.length > 0 && !start.waiting ? channelTo(start.outside()) : null;
+  using outside = outward.length > 0 ? channelTo(start.outside()) : null;
 
   for (const { host, port, to } of inward) {
     const listener = createServer().listen({ host, port, exclusive: true });
@@ -99,16 +99,11 @@ export async function startRelays({ inward, outward }: Forwards, start: RelaySta
     await inside.ask('serve', { host, port: to }, listener);
   }
 
-  using copies = new DisposableStack();
-  const listeners: OutwardListener[] = [];
   for (const ports of outward)
     for (const host of ['127.0.0.1', '::1'] as const) {
       const [port = 0, to = port] = String(ports).split(':').map(Number);
       // The instance may have taken the port for itself, and IPv6 may be disabled.
       const listener = await inside.ask('listen', { host, port });
-      if (!listener) continue;
-      if (outside) await outside.ask('serve', { host: '127.0.0.1', port: to }, listener);
-      else listeners.push({ listener: copies.adopt(listener, () => void listener.close()), to });
+      if (listener) await outside?.ask('serve', { host: '127.0.0.1', port: to }, listener);
     }
-  if (listeners.length > 0) await start.waiting?.(listeners);
 }

@@ -259,8 +259,6 @@ async function launch(spec: ProcessSpec, options: LaunchOptions): Promise<Proces
     ...(image
       ? outwardOf(spec, image)
       : { outward: portsToForward(taken, spec.env).filter((one) => !inward.flat().includes(one)) }),
-    // A relay that starts later would take its memory and threads from the instance's limits.
-    mayWait: image !== undefined && Object.keys(spec.limits ?? {}).length === 0,
   };
   const folder = spec.confinement === undefined ? spec.cwd : dirname(spec.confinement.temp);
   try {

@@ -79,13 +79,6 @@ describe('an image', NEEDS_IMAGES, () => {
     fs
       .readdirSync(imagesIn(paths().instances))
       .filter((name) => name.endsWith(`-${app}`) || name.startsWith('.'));
-  /** Counts the relays that Node runs. */
-  const relaysOf = async (app: string): Promise<number> => {
-    const mark = readMark(await world.pidOf(app))?.token;
-    return listPids()
-      .filter((pid) => readMark(pid)?.token === mark && forwardsOf(pid) !== null)
-      .filter((pid) => fs.readlinkSync(`/proc/${pid}/exe`) === process.execPath).length;
-  };
   const launchers = (): string[] =>
     spawnSync('pgrep', ['-af', paths().instances], { encoding: 'utf8' })
       .stdout.split('\n')
@@ -174,13 +167,11 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(await inside('web', 'fetch("db", 5432)')).toBe('rows');
   });
 
-  it('starts the relay of its links at their first use, even after it was adopted', async () => {
-    expect(await relaysOf('db')).toBe(1);
+  it('reaches the address of another app, even after it was adopted', async () => {
     const code = `($port) = $ENV{MESH_SERVICE_WEB} =~ /:(.+)/; socket(S, 2, 1, 0);
       connect(S, pack('Sn C4 x8', 2, $port, 127, 0, 0, 1));
       syswrite(S, "GET / HTTP/1.1\\r\\nHost: x\\r\\nConnection: close\\r\\n\\r\\n"); print <S>`;
     expect(await ok('exec', 'db', '--', 'perl', '-e', code)).toContain('two words');
-    expect(await relaysOf('db')).toBe(2);
   });
 
   it('gives each linked name its own address and ports', needs('iptables'), async () => {
@@ -608,7 +599,6 @@ describe('an image', NEEDS_IMAGES, () => {
   it('has a terminal for exec, jobs and a memory limit', needs('script'), async () => {
     const image = await build({ config: { User: 'app' } });
     await deploy('tools', image, { manifest: { nutrients: { memory_mb: 48 } } });
-    expect(await relaysOf('tools')).toBe(2);
     const code = 'print open(T, q(/dev/tty)) + (-t STDIN); exit 7';
     const line = `${process.execPath} ${MESH_MAIN} exec tools -- perl -e '${code}'`;
     const env = { ...process.env, MESH_HOME: paths().home, TERM: 'xterm' };

@@ -1,15 +1,16 @@
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { readFileSync, readlinkSync } from 'node:fs';
+import { readFileSync, readdirSync, readlinkSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
-import { text } from 'node:stream/consumers';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { buffer, text } from 'node:stream/consumers';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import {
   forward,
   forwardsOf,
   openNetwork,
 } from '../../../../runtime/workload/process/own-network.ts';
+import { relayUser } from '../../../../runtime/workload/process/port-relays.ts';
 import { readBootId } from '../../../../runtime/workload/process/proc.ts';
 import { membersOf, signalMember } from '../../../../runtime/workload/process/process-group.ts';
 import { markText } from '../../../../runtime/workload/process/process-mark.ts';
@@ -20,11 +21,17 @@ import {
 import { freePort } from '../../../support/mesh/free-port.ts';
 import { needs } from '../../../support/needs.ts';
 import { pace } from '../../../support/pace.ts';
+import { until } from '../../../support/until.ts';
 
 const DATA = randomBytes(20e6);
 
+const RELAYS = [
+  { program: 'perl', arch: process.arch },
+  { program: 'node', arch: 'riscv64' },
+];
+
 // Each port leads into the namespace, and from there back out to a server of this process.
-describe('forwarded ports', needs('root', 'pasta'), () => {
+describe.each(RELAYS)('ports that $program forwards', needs('root', 'pasta'), (relay) => {
   const token = randomBytes(16).toString('hex');
   const mark = markText('', token);
   const server = createServer({ allowHalfOpen: true });
@@ -34,14 +41,19 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
 
   const members = () => membersOf({ pid: -1, startTicks: 0, bootId: readBootId(), token }, null);
 
+  const inwardRelay = async (port: number) =>
+    (await members()).find((one) => forwardsOf(one.pid)?.[0]?.port === port).pid;
+  const descriptorsOf = (pid: number) => readdirSync(`/proc/${pid}/fd`).length;
+
   beforeAll(async () => {
+    vi.spyOn(process, 'arch', 'get').mockReturnValue(relay.arch);
     await once(server.listen(0, host), 'listening');
     for (const name in ports) ports[name] = await freePort();
     const loop = (port: number, to: number) => ({
       inward: [{ host, port, to }],
       outward: [`${to}:${server.address().port}`],
     });
-    using network = await openNetwork(mark, { ...loop(ports.first, 8000), mayWait: true }, null);
+    using network = await openNetwork(mark, loop(ports.first, 8000), null);
     const [file, ...args] = [...network.enter('/').flat(), 'sh', '-c', 'echo; read _'];
     holder = spawn(file, args);
     await once(holder.stdout, 'data');
@@ -55,6 +67,7 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
     for (const member of await members()) signalMember(member, 'SIGKILL');
     holder?.kill();
     server.close();
+    vi.restoreAllMocks();
   });
 
   async function open(port: number): Promise<[Socket, Socket]> {
@@ -62,20 +75,58 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
     return [client, (await once(server, 'connection'))[0]];
   }
 
-  it('start a waiting relay at the first connections, and lose none of them', async () => {
-    const programOf = (pid: number) => readlinkSync(`/proc/${pid}/exe`);
-    const { pid } = (await members()).find((one) => programOf(one.pid).includes('/perl'));
-    expect(forwardsOf(pid)).toEqual([]);
+  it('have one relay without privileges for each direction', async () => {
+    const pids = (await members())
+      .map(({ pid }) => pid)
+      .filter((pid) => readlinkSync(`/proc/${pid}/exe`).includes(`/${relay.program}`));
+    expect(pids.map((pid) => forwardsOf(pid).length).toSorted((a, b) => a - b)).toEqual([
+      0, 0, 1, 2,
+    ]);
+    for (const pid of pids)
+      expect(readFileSync(`/proc/${pid}/status`, 'utf8')).toMatch(
+        /^Uid:(\t[1-9]\d*){4}\nGid:(\t[1-9]\d*){4}$.*^Groups:\s*$.*^CapPrm:\t0+$/ms,
+      );
+  });
 
-    const echo = (accepted: Socket) => accepted.pipe(accepted);
+  it('work again after more connections than the relay has descriptors, and leak none', async () => {
+    const port = await freePort();
+    await forward(holder.pid, mark, { inward: [{ host, port, to: 8000 }], outward: [] });
+    const pid = await inwardRelay(port);
+    const idle = descriptorsOf(pid);
+    const echo = (accepted: Socket) => accepted.on('error', () => {}).pipe(accepted);
+    const ask = () => text(connect(port, host).end('hello'));
     server.on('connection', echo);
-    const sent = ['one', 'two', 'three'];
-    const echoes = await Promise.all(sent.map((one) => text(connect(ports.first, host).end(one))));
-    server.off('connection', echo);
 
-    expect(echoes).toEqual(sent);
-    expect([programOf(pid), forwardsOf(pid)]).toEqual([process.execPath, []]);
-    expect(readFileSync(`/proc/${pid}/status`, 'utf8')).toMatch(/^Uid:\s+[1-9]/m);
+    // A connection takes two descriptors, and either one can be missing.
+    for (const limit of [idle + 9, idle + 8]) {
+      execFileSync('prlimit', [`--pid=${pid}`, `--nofile=${limit}`], {
+        uid: relayUser(),
+        gid: relayUser(),
+      });
+      await Promise.allSettled(Array.from({ length: 40 }, ask));
+      await until(() => descriptorsOf(pid) <= idle, 'the relay to close its sockets');
+      expect(await ask()).toBe('hello');
+    }
+    server.off('connection', echo);
+  });
+
+  it('pass on a reset, so that a truncated answer does not look complete', async () => {
+    const [client, accepted] = await open(ports.first);
+    accepted.write('half');
+    await once(client, 'data');
+    accepted.resetAndDestroy();
+    await expect(once(client, 'end')).rejects.toMatchObject({ code: 'ECONNRESET' });
+  });
+
+  it('serve other connections while one receiver does not read', async () => {
+    const [stalled, unread] = await open(ports.first);
+    stalled.end(DATA);
+    await once(unread, 'readable');
+
+    const [client, accepted] = await open(ports.first);
+    accepted.pipe(accepted);
+    expect((await buffer(client.end(DATA))).equals(DATA)).toBe(true);
+    expect((await buffer(unread.end())).equals(DATA)).toBe(true);
   });
 
   it('carry 20 MB each way to a slow reader', async () => {
@@ -100,11 +151,10 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
     expect(Buffer.concat(pieces).equals(DATA)).toBe(true);
   });
 
-  it('have a relay that is not root, and that keeps no buffer for an idle connection', async () => {
-    const { pid } = (await members()).find((one) => forwardsOf(one.pid)?.[0]?.port === ports.first);
+  it('have a relay that keeps no buffer for an idle connection', async () => {
+    const pid = await inwardRelay(ports.first);
     const status = (name: string) =>
       Number(new RegExp(`${name}:\\s+(\\d+)`).exec(readFileSync(`/proc/${pid}/status`, 'utf8'))[1]);
-    expect(status('Uid')).toBeGreaterThan(0);
 
     const beforeKb = status('RssAnon');
     using sockets = new DisposableStack();
@@ -147,8 +197,13 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
 
   it('fail with an error if the port is taken', async () => {
     const inward = [{ host, port: server.address().port, to: 80 }];
-    await expect(forward(holder.pid, mark, { inward, outward: [] })).rejects.toMatchObject({
+    const error = {
       code: 'MESH_ERR_PROCESS_SPAWN_FAILED',
-    });
+      message: expect.stringMatching(/port relay.*already in use/),
+    };
+    await expect(forward(holder.pid, mark, { inward, outward: [8002] })).rejects.toMatchObject(
+      error,
+    );
+    await expect(openNetwork(mark, { inward, outward: [] }, null)).rejects.toMatchObject(error);
   });
 });
