@@ -15,6 +15,7 @@ import {
 import { join, relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { buildActors } from './build-actors.ts';
+import { compact } from './compact.ts';
 import { ROOT, exportOf, readManifest, withTypePaths, writeJson } from './manifest.ts';
 import { writeOldPaths } from './old-paths.ts';
 import { buildDashboard, buildFeed, buildPage } from './page.ts';
@@ -73,10 +74,10 @@ function compile(): void {
 // The compiler rewrites the extension in imports, not in the URLs of workers and assets.
 const MODULE_URL = /(new URL\(\s*(['"`])\.{1,2}\/[^'"`]+)\.ts(\2\s*,\s*import\.meta\.url)/g;
 
-function rewriteUrls(): void {
+function rewriteModules(): void {
   for (const path of filesBelow(out).filter((one) => one.endsWith('.js'))) {
     const text = readFileSync(path, 'utf8');
-    const rewritten = text.replaceAll(MODULE_URL, '$1.js$3');
+    const rewritten = compact(text.replaceAll(MODULE_URL, '$1.js$3'));
     if (rewritten !== text) writeFileSync(path, rewritten);
   }
 }
@@ -158,7 +159,7 @@ if (!existsSync(TSC))
   );
 clearOut();
 compile();
-rewriteUrls();
+rewriteModules();
 copyAssets();
 await Promise.all([buildPage(out), buildDashboard(out), buildFeed(out)]);
 writeOldPaths(out);
