@@ -53,7 +53,7 @@ import { programOnPath, resolveProgram } from './program.ts';
 import { findSandbox, hasLostMount, sandboxSteps, sandboxedPid, toolInside } from './sandbox.ts';
 import { createStartQueue } from './start-queue.ts';
 import { dropOwned, loopbackListeners, portsOf } from './tcp-listeners.ts';
-import { usageOf } from './usage.ts';
+import { distinctBytesOf, usageOf } from './usage.ts';
 import { visibilityHint, pathOfMesh } from './visible-programs.ts';
 
 /** How long `reap` tries before it rejects. */
@@ -534,6 +534,8 @@ interface Watched {
   readonly identity: ProcessIdentity;
   readonly bytesMax: number;
   isOver: boolean;
+  /** The exact measurement, while it runs. */
+  check?: Promise<void>;
 }
 
 /** Uses one timer and one pass over /proc for all instances. */
@@ -566,10 +568,20 @@ class MemoryWatch {
     const usage = usageOf(new Set([...this.#watched].map(({ identity }) => identity.pid)));
     for (const entry of this.#watched) {
       if ((usage.get(entry.identity.pid)?.ownBytes ?? 0) <= entry.bytesMax) continue;
-      entry.isOver = true;
-      signalGroup(entry.identity, 'SIGKILL');
+      // If the signal fails, the next poll tries again.
+      entry.check ??= this.#killIfOver(entry)
+        .catch(() => undefined)
+        .finally(() => delete entry.check);
     }
     this.#timer = this.#clock.setTimeout(() => this.#poll(), POLL_MS);
+  }
+
+  async #killIfOver(entry: Watched): Promise<void> {
+    const isOver = async () => (await distinctBytesOf(entry.identity.pid)) > entry.bytesMax;
+    // A child that exits during a measurement leaves its share to the others, and so counts twice.
+    if (!(await isOver()) || !(await isOver()) || !this.#watched.has(entry)) return;
+    entry.isOver = true;
+    signalGroup(entry.identity, 'SIGKILL');
   }
 }
 

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { listPids, orNull } from './proc.ts';
 
 /** The resource usage of one process group. */
@@ -9,7 +10,7 @@ export interface GroupUsage {
 }
 
 export interface MeasuredUsage extends GroupUsage {
-  /** Resident memory, excluding file-backed pages, which are shared with other processes. */
+  /** Resident memory without file-backed pages. A page counts once for each process that maps it. */
   readonly ownBytes: number;
 }
 
@@ -24,6 +25,26 @@ const KNOWN_MS = 10_000;
  * second would dominate the cost.
  */
 const known = { atMs: -Infinity, groups: new Map<number, number>() };
+
+const bytesIn = (text: string, name: string): number =>
+  Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(text)?.[1] ?? 0) * 1_024;
+const ownBytesIn = (text: string, prefix: 'Rss' | 'Pss_'): number =>
+  bytesIn(text, `${prefix}Anon`) + bytesIn(text, `${prefix}Shmem`);
+
+/**
+ * Like `ownBytes` of a group that `usageOf` has just measured, but a page that its processes share
+ * counts once. This is much slower, because the kernel walks their page tables.
+ */
+export async function distinctBytesOf(group: number): Promise<number> {
+  let bytes = 0;
+  for (const [pid] of [...known.groups].filter(([, itsGroup]) => itsGroup === group)) {
+    // The process may have exited, or may forbid inspection. Linux has these fields since 5.3.
+    const read = (name: string) => readFile(`/proc/${pid}/${name}`, 'utf8').catch(() => '');
+    bytes +=
+      ownBytesIn(await read('smaps_rollup'), 'Pss_') || ownBytesIn(await read('status'), 'Rss');
+  }
+  return bytes;
+}
 
 /**
  * Measures the given process groups in one pass over /proc. Groups that have exited are omitted.
@@ -46,13 +67,11 @@ export function usageOf(groups: ReadonlySet<number>): ReadonlyMap<number, Measur
     known.groups.set(pid, group);
     if (!groups.has(group)) continue;
     const status = orNull(() => readFileSync(`/proc/${String(pid)}/status`, 'utf8')) ?? '';
-    const bytesOf = (name: string): number =>
-      Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(status)?.[1] ?? 0) * 1_024;
     const { cpuMs, memoryBytes, ownBytes } = found.get(group) ?? NOTHING;
     found.set(group, {
       cpuMs: cpuMs + (Number(fields[11]) + Number(fields[12])) * MS_PER_TICK,
-      memoryBytes: memoryBytes + bytesOf('VmRSS'),
-      ownBytes: ownBytes + bytesOf('RssAnon') + bytesOf('RssShmem'),
+      memoryBytes: memoryBytes + bytesIn(status, 'VmRSS'),
+      ownBytes: ownBytes + ownBytesIn(status, 'Rss'),
     });
   }
   return found;

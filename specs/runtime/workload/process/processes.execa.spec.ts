@@ -422,6 +422,18 @@ describe('a confined process', () => {
     expect(exits).toEqual([{ exitCode: null, signal: 'SIGKILL', isOverMemory: true }]);
   });
 
+  it('is not killed for memory that its processes share after a fork', async () => {
+    const processes = createProcesses({ clock: systemClock, groups: null });
+    const saver = '$data = "x"; $data x= 60e6; fork; fork; sleep 4';
+    const identity = await processes.spawn(
+      world.spec('', { command: 'perl', args: ['-e', saver] }),
+    );
+    const stop = processes.limitMemory(identity, 100);
+    const exit = await new Promise((resolve) => void processes.watchExit(identity, resolve));
+    stop();
+    expect(exit).toEqual({ exitCode: 0, signal: null });
+  });
+
   it(
     'has all its descendants killed through its cgroup, even detached ones',
     needs('control groups'),
