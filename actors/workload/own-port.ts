@@ -165,11 +165,11 @@ export async function watchForwarders(
   signal: AbortSignal,
 ): Promise<void> {
   const { ownPorts, processes, clock } = ports;
-  const forwarders = (await ownPorts?.forwardersOf(process)) ?? [];
-  if (forwarders.length === 0) return;
+  const forwarders = await ownPorts?.forwardersOf(process, signal);
+  if (!forwarders?.size) return;
 
   for (; !signal.aborted; await pause(clock, FORWARDER_POLL_MS, signal))
-    for (const forwarder of forwarders) {
+    for (const forwarder of forwarders.values()) {
       // /proc is unreadable without free file descriptors. The next round tries again.
       if (await processes.isAlive(forwarder).catch(() => true)) continue;
       // An instance that exceeds its memory limit is killed together with its forwarders.

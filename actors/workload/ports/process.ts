@@ -137,8 +137,14 @@ export interface OwnPorts {
    * uses the host network. Rejects with MESH_ERR_PROCESS_SPAWN_FAILED.
    */
   follow(instance: string, identity: ProcessIdentity): Promise<boolean>;
-  /** The processes that connect the process's namespace to the host, if it has its own. */
-  forwardersOf(identity: ProcessIdentity): Promise<readonly ProcessIdentity[]>;
+  /**
+   * The processes that connect the process's own namespace to the host, by pid. Those that start
+   * later are added to the result until `signal` aborts.
+   */
+  forwardersOf(
+    identity: ProcessIdentity,
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<number, ProcessIdentity>>;
 }
 
 /** Finds ports for instances. */

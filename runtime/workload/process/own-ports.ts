@@ -5,6 +5,7 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Address, OwnPorts, PortPicker } from '../../../actors/workload/ports/process.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { systemRandom } from '../../system/random.system.ts';
@@ -129,6 +130,23 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
   const of = (instance: string): number | null =>
     Number(orNull(() => readFileSync(fileOf(instance), 'latin1'))) || null;
   let works = false;
+  /** A relay's start has short-lived processes, which must not be listed as forwarders. */
+  const inTurn = serialize();
+  /** The lists that `forwardersOf` has returned, by the instance's token. */
+  const watched = new Map<string, Map<number, ProcessIdentity>>();
+
+  const listForwarders = async (identity: ProcessIdentity): Promise<void> => {
+    for (const {
+      stat: { pid, startTicks },
+    } of (await processesOf(identity)).forwarders)
+      watched.get(identity.token)?.set(pid, { ...identity, pid, startTicks });
+  };
+
+  const addForwards = (identity: ProcessIdentity, forwards: Forwards): Promise<void> =>
+    inTurn(async () => {
+      await forward(identity.pid, markText(homeId, identity.token), forwards);
+      await Promise.all([limitForwarders(identity), listForwarders(identity)]);
+    });
 
   /**
    * Returns the host ports that are neither forwarded into the instance's namespace nor needed by
@@ -177,14 +195,16 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
       if (known !== undefined || forwarders.length >= FORWARDERS_MAX) return known ?? null;
       const added = { host, port: await picker.pick(), to };
       const outward = missing(instance, identity);
-      await forward(identity.pid, markText(homeId, identity.token), { inward: [added], outward });
-      await limitForwarders(identity);
+      await addForwards(identity, { inward: [added], outward });
       return added;
     },
-    async forwardersOf(identity) {
-      if (!hasOwnNetwork(identity.pid)) return [];
-      const { forwarders } = await processesOf(identity);
-      return forwarders.map(({ stat: { pid, startTicks } }) => ({ ...identity, pid, startTicks }));
+    async forwardersOf(identity, signal) {
+      const forwarders = new Map<number, ProcessIdentity>();
+      if (!hasOwnNetwork(identity.pid) || signal.aborted) return forwarders;
+      watched.set(identity.token, forwarders);
+      signal.addEventListener('abort', () => watched.delete(identity.token));
+      await inTurn(() => listForwarders(identity));
+      return forwarders;
     },
     async follow(instance, identity) {
       if (!hasOwnNetwork(identity.pid)) return false;
@@ -195,8 +215,7 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
           'MESH_ERR_PROCESS_SPAWN_FAILED',
           `${instance} cannot reach any additional ports on this server until it is restarted.`,
         );
-      await forward(identity.pid, markText(homeId, identity.token), { inward: [], outward });
-      await limitForwarders(identity);
+      await addForwards(identity, { inward: [], outward });
       return true;
     },
   };

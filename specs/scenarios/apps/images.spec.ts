@@ -233,7 +233,7 @@ describe('an image', NEEDS_IMAGES, () => {
     ['127.0.0.1', "2, 1, 0); bind(S, pack('Sn C4 x8', 2, 81, 127, 0, 0, 1)", 'x4 H8', 'ac10ff01'],
     ['::1', "10, 1, 0); bind(S, pack('Sn x19 C x4', 10, 81, 1)", 'x8 H8', 'fd00ac10'],
   ])(
-    'is reachable from outside at another port of %s',
+    'is reachable from outside at another port of %s, and is replaced if that relay exits',
     needs('ipv6'),
     async (_, bind, peer, from) => {
       const script = `$SIG{TERM} = sub { exit }; socket(S, ${bind}); listen(S, 9);
@@ -243,6 +243,15 @@ describe('an image', NEEDS_IMAGES, () => {
       const image = await build({ config: { ExposedPorts: {} }, layers });
       await deploy(from, image, { manifest: { type: 'web' } });
       expect(await world.ask(from)).toBe(from);
+
+      const mark = readMark(await world.pidOf(from))?.token;
+      const relay = listPids().find(
+        (pid) => readMark(pid)?.token === mark && forwardsOf(pid)?.[0]?.to === 81,
+      );
+      process.kill(relay, 'SIGKILL');
+      const lastEnd = async () => (await world.mesh().control.status(from)).lastEnd;
+      await until(async () => (await lastEnd()) !== null, 'the instance to end');
+      expect((await lastEnd()).reason.message).toContain('SIGKILL');
       await target().remove(from);
     },
   );

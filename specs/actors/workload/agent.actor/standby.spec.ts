@@ -69,7 +69,7 @@ describe('an instance with a fixed port, if network isolation is unavailable,', 
       whyNoNetwork: async () => 'passt is not installed',
       addressesOf: async () => [],
       hostOf: async () => '127.0.0.1',
-      forwardersOf: async () => [],
+      forwardersOf: async () => new Map(),
       follow: async () => false,
     };
     await using world = await playedWorkload(['node-1'], { ownPorts });
