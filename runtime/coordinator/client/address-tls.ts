@@ -27,6 +27,7 @@ import {
   renewAtMs,
   type CertificateInfo,
 } from '../../../machines/workload/certificate-rules.ts';
+import { joinSockets } from '../../system/join-sockets.ts';
 import { createCallerFinder, type CallerOptions } from './caller.ts';
 import type { MeshCertificates } from './coordinator-certificates.ts';
 import { identityPem } from './identity-files.ts';
@@ -144,7 +145,7 @@ export class AddressTls {
       upstream.destroy();
       throw error;
     }
-    join(client, upstream);
+    joinSockets(client, upstream);
   }
 
   /** Terminates TLS for a plain-text app. */
@@ -204,7 +205,7 @@ export class AddressTls {
     server.on('secureConnection', (secure) => {
       const port = this.#arrivals.get(secure.remotePort);
       if (port === undefined) secure.destroy();
-      else join(secure, connectTcp({ host: '127.0.0.1', port, noDelay: true }));
+      else joinSockets(secure, connectTcp({ host: '127.0.0.1', port, noDelay: true }));
     });
     return { info, server, context: createSecureContext(own) };
   }
@@ -224,18 +225,5 @@ export class AddressTls {
     const head = `content-type: text/plain\r\ncontent-length: ${Buffer.byteLength(body)}`;
     client.setTimeout(HANDSHAKE_TIMEOUT_MS, () => client.destroy());
     client.resume().end(`HTTP/1.1 ${status}\r\n${head}\r\nconnection: close\r\n\r\n${body}`);
-  }
-}
-
-function join(one: Socket, other: Socket): void {
-  for (const [from, to] of [
-    [one, other],
-    [other, one],
-  ] as const) {
-    from.allowHalfOpen = true;
-    // `close` follows. Data received before a clean close is still delivered.
-    from.on('error', () => undefined).pipe(to);
-    from.once('close', () => (from.readableEnded ? to.destroySoon() : to.destroy()));
-    if (from.destroyed) to.destroy();
   }
 }

@@ -4,6 +4,7 @@
  */
 import { connect, type OnReadOpts, type Socket } from 'node:net';
 import { duplexPair, type Duplex } from 'node:stream';
+import { joinSockets, resetSocket } from '../../system/join-sockets.ts';
 import { SERVER_PORT } from './server-identity.ts';
 import { KEEPALIVE_MS } from './reachability.ts';
 
@@ -17,16 +18,17 @@ const RELAY_TIMEOUT_MS = 3_000;
 export function relay(tunnel: Socket, host: string): Socket {
   const onward = connect({ host, port: SERVER_PORT, noDelay: true, allowHalfOpen: true });
   onward.setKeepAlive(true, KEEPALIVE_MS).setTimeout(RELAY_TIMEOUT_MS, () => onward.destroy());
+  let isJoined = false;
   onward.once('connect', () => {
+    isJoined = true;
     onward.setTimeout(0);
     tunnel.write(CONNECTED);
-    tunnel.pipe(onward).pipe(tunnel);
+    joinSockets(tunnel, onward);
   });
   tunnel.allowHalfOpen = true;
-  tunnel.once('close', () => onward.destroy());
-  // `close` follows an error. After a clean close, buffered data is still delivered.
-  onward.on('error', () => undefined);
-  onward.once('close', () => (onward.readableEnded ? tunnel.destroySoon() : tunnel.destroy()));
+  tunnel.once('close', () => isJoined || onward.destroy());
+  // `close` follows an error.
+  onward.on('error', () => undefined).once('close', () => isJoined || tunnel.destroy());
   return onward;
 }
 
@@ -49,7 +51,7 @@ export function relayed(tunnel: Socket): Duplex {
   const [near, far] = duplexPair();
   void isRelaying(tunnel).then((isOpen) => isOpen && far.pipe(tunnel).pipe(far));
   tunnel.once('close', () => (tunnel.readableEnded && tunnel.writableEnded) || near.destroy());
-  near.once('close', () => (tunnel.writableEnded ? tunnel.destroySoon() : tunnel.destroy()));
+  near.once('close', () => (tunnel.writableEnded ? tunnel.destroySoon() : resetSocket(tunnel)));
   return near;
 }
 

@@ -3,7 +3,7 @@ import { X509Certificate, randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest } from 'node:https';
-import { Socket, isIP, type OnReadOpts } from 'node:net';
+import { Socket, connect, isIP, type OnReadOpts } from 'node:net';
 import { addAbortSignal } from 'node:stream';
 import {
   connect as connectTls,
@@ -258,8 +258,13 @@ export class ServerLinks {
     options: ConnectionOptions & { allowHalfOpen?: boolean } = {},
   ): Socket {
     const all = { ...this.#options(server), ...options };
-    if (via === undefined) return connectTls(all);
-    const socket = connectTls({ ...all, socket: relayed(this.open(via, RELAY_TO + server)) });
+    if (via === undefined && !options.allowHalfOpen) return connectTls(all);
+    // A TLS socket can be reset only through a connection that it wraps.
+    const wrapped =
+      via === undefined
+        ? connect({ host: all.host, port: SERVER_PORT, allowHalfOpen: true })
+        : relayed(this.open(via, RELAY_TO + server));
+    const socket = connectTls({ ...all, socket: wrapped });
     // Node would take this option from the wrapped stream.
     socket.allowHalfOpen = options.allowHalfOpen ?? false;
     return socket;

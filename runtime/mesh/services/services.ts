@@ -26,6 +26,7 @@ import { manifestFor, shortNameOf } from '../../../machines/workload/related-app
 import type { AddressTls } from '../../coordinator/client/address-tls.ts';
 import type { RoutingTable } from '../../edge/routing-table.ts';
 import type { HomePaths } from '../../system/home.ts';
+import { resetSocket } from '../../system/join-sockets.ts';
 import { SYSTEM_HOSTS, writeHosts } from '../../workload/hosts-file.fs.ts';
 import { createListenerCheck } from '../../workload/process/listener-check.ts';
 import { listeningPorts } from '../../workload/process/tcp-listeners.ts';
@@ -205,7 +206,7 @@ export class Services implements PortPicker, Routes {
     this.#listeners.clear();
     // A TLS bridge that is connected to the next runtime would stay open indefinitely.
     const timer = clock.setTimeout(() => {
-      for (const socket of this.#accepted) socket.destroy();
+      for (const socket of this.#accepted) resetSocket(socket);
     }, deadlineMs);
     const drain = (): Promise<void> => this.#relays.drain(deadlineMs);
     // The second drain is for the connections that were still silent during the first.
@@ -237,6 +238,12 @@ export class Services implements PortPicker, Routes {
       if (shortName && isSameProject) variables[serviceVariable(shortName)] ??= address;
     }
     return variables;
+  }
+
+  /** The address of a TCP service on this server, which outlasts its instances. */
+  tcpAddressOf(app: string): string | undefined {
+    const port = this.#manifestOf(app)?.type === 'tcp' ? this.#ports.get(app) : undefined;
+    return port === undefined ? undefined : `127.0.0.1:${port}`;
   }
 
   #projectOf(app: string): string | undefined {

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import type { Endpoint } from '../../../machines/workload/plan.ts';
+import { joinSockets, resetSocket } from '../../system/join-sockets.ts';
 import type { createListenerCheck } from '../../workload/process/listener-check.ts';
 import type { Servers } from '../servers/servers.ts';
 
@@ -32,6 +33,7 @@ export interface RelayOptions {
 
 interface Relay {
   readonly client: Socket;
+  upstream?: Socket;
   instance?: string;
   /** Whether the client sent the most recent bytes. */
   awaitsReply: boolean;
@@ -137,19 +139,14 @@ export class Relays {
     relay.awaitsReply = false;
     relay.lastMs = relay.joinedMs = this.#options.clock.monotonicNow();
     client.once('data', (first: Buffer) => (relay.isTls = first[0] === TLS_HANDSHAKE));
-    for (const [from, to] of [
-      [client, upstream],
-      [upstream, client],
-    ] as const) {
-      from.pipe(to);
+    relay.upstream = upstream;
+    joinSockets(client, upstream);
+    for (const from of [client, upstream])
       from.on('data', () => {
         if (from === client && !relay.awaitsReply) relay.turns++;
         relay.awaitsReply = from === client;
         relay.lastMs = this.#options.clock.monotonicNow();
       });
-      // After a clean close, buffered data is still delivered.
-      from.once('close', () => (from.readableEnded ? to.destroySoon() : to.destroy()));
-    }
   }
 
   /**
@@ -165,7 +162,9 @@ export class Relays {
         ({ client, instance: to }) =>
           !client.destroyed && (instance === undefined || to?.split('+')[0] === instance),
       );
-      for (const one of left) if (nowMs >= endMs || isIdle(one, nowMs)) one.client.destroy();
+      for (const one of left)
+        if (isIdle(one, nowMs)) for (const socket of [one.client, one.upstream]) socket?.destroy();
+        else if (nowMs >= endMs) resetSocket(one.client);
       if (left.every(({ client }) => client.destroyed)) return;
     }
   }

@@ -3,7 +3,7 @@
 // other namespace, and connects in its own. It is JavaScript, because stripping types would double
 // the time and memory that it takes to start.
 'use strict';
-const { writeSync } = require('node:fs');
+const { readSync, writeSync } = require('node:fs');
 const { Socket, createServer } = require('node:net');
 
 const BUFFER_BYTES = 128 * 1024;
@@ -26,6 +26,16 @@ function tryWrite(socket, length) {
   }
 }
 
+/** libuv reports a normal end if a reset arrives together with data. The kernel still has the error. */
+function hasUnreportedReset(socket) {
+  try {
+    readSync(socket._handle.fd, shared);
+    return false;
+  } catch (error) {
+    return error.code === 'ECONNRESET';
+  }
+}
+
 /** One side of a connection. It reads only when its peer has written the previous piece. */
 class Side extends Socket {
   peer;
@@ -36,13 +46,17 @@ class Side extends Socket {
     super({ handle, onread, allowHalfOpen: true });
 
     this.setNoDelay();
-    this.on('end', () => (this.#isBroken ? this.#abort() : this.peer.end()));
+    this.on('end', () =>
+      this.#isBroken || hasUnreportedReset(this) ? this.#abort() : this.peer.end(),
+    );
     this.on('error', () => this.#abort());
   }
 
   #pass(length) {
     const written = tryWrite(this.peer, length);
     if (written === length) return true;
+    // The receiver is behind, and may itself be waiting to write.
+    if (this.#isBroken) return this.#abort();
 
     const spare = spareBuffers.pop() ?? Buffer.allocUnsafeSlow(BUFFER_BYTES);
     this.peer.write(spare.subarray(0, shared.copy(spare, 0, written, length)), () => {
@@ -57,7 +71,7 @@ class Side extends Socket {
     super._write(bytes, encoding, (error) => {
       if (!error) return done();
       this.#isBroken = true;
-      return this.readableEnded ? this.#abort() : undefined;
+      return this.readableEnded || this.peer.writableLength > 0 ? this.#abort() : undefined;
     });
   }
 

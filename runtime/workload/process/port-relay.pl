@@ -130,11 +130,13 @@ sub pass_data {
   my $written = send $peer->{socket}, $bytes, $MSG_DONTWAIT;
   if (!defined $written && $! != $EAGAIN) {
     # A program may answer and close without reading everything, and its answer must still arrive.
+    # The relay does not wait for a receiver that is behind, which may itself be waiting to write.
     $peer->{is_broken} = 1;
-    return $peer->{has_ended} ? close_connection($peer) : undef;
+    return $peer->{has_ended} || $peer->{is_paused} ? close_connection($peer) : undef;
   }
 
   $side->{is_paused} = $written < length $bytes;
+  return close_connection($side) if $side->{is_paused} && $side->{is_broken};
   recv $side->{socket}, $bytes, $written, $MSG_TRUNC | $MSG_DONTWAIT if $written;
   return !$side->{is_paused};
 }

@@ -15,6 +15,7 @@ import { ServerLinks } from '../../../../runtime/mesh/servers/server-links.ts';
 import { ServerListener } from '../../../../runtime/mesh/servers/server-listener.ts';
 import { Relays } from '../../../../runtime/mesh/services/tcp-proxy.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
+import { brokenConnectionSpecs } from '../../../support/broken-connections.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { expectRefusal } from '../../../support/thrown-code.ts';
 import { until } from '../../../support/until.ts';
@@ -147,6 +148,28 @@ describe('a connection to a service on another server', () => {
     const address = stack.use(createServer(options, (client) => void relays.pass(client, 'db')));
     await once(address.listen(0, '127.0.0.1'), 'listening');
     expect(await text(connect(address.address().port, '127.0.0.1').end('hello'))).toBe('hello');
+  });
+});
+
+describe.each([
+  ['a direct', 'c'],
+  ['a relayed', 'b'],
+])('%s tunnel to a service', (_, node) => {
+  brokenConnectionSpecs(async (stack) => {
+    const { links, app } = await threeServers(stack);
+    await until(() => links.relayOf('b') === 'c');
+    const relays = new Relays({
+      clock: systemClock,
+      servers: { links, serverOf: (name) => name },
+      endpointsOf: () => [{ instance: 'echo', node, url: 'tcp://db:1' }],
+    });
+    const address = createServer({ pauseOnConnect: true }).listen(0, '127.0.0.1');
+    await once(address, 'listening');
+    const client = connect(address.address().port, '127.0.0.1');
+    await relays.pass((await once(address, 'connection'))[0], 'db');
+    address.close();
+    await until(() => app.sockets.size === 1);
+    return [client, [...app.sockets][0].unpipe().resume()];
   });
 });
 

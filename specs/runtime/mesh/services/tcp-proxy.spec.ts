@@ -5,6 +5,7 @@ import { connect as connectTls, createServer as createTlsServer } from 'node:tls
 import { describe, expect, it } from 'vitest';
 import { foundMesh } from '../../../../runtime/mesh/servers/join-mesh.ts';
 import { Relays } from '../../../../runtime/mesh/services/tcp-proxy.ts';
+import { brokenConnectionSpecs } from '../../../support/broken-connections.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
 
@@ -45,6 +46,13 @@ async function connectedTo(app) {
 
 const send = (from, to) => Promise.all([once(to, 'data'), from.write('message')]);
 
+describe('the proxy', () => {
+  brokenConnectionSpecs(async (stack) => {
+    const { client, served } = stack.use(await connectedTo(createServer()));
+    return [client, served];
+  });
+});
+
 describe('draining a TCP connection', () => {
   it('waits for the response, and then closes the connection', async () => {
     using one = await connectedTo(createServer());
@@ -56,11 +64,13 @@ describe('draining a TCP connection', () => {
     expect(await one.isOpenAfter(100)).toBe(false);
   });
 
-  it('closes the connection at the deadline if no response arrives', async () => {
+  it('resets the connection at the deadline if no response arrives', async () => {
     using one = await connectedTo(createServer());
     await send(one.client, one.served);
     one.drain();
+    const outcome = text(one.client).catch(({ code }) => code);
     expect(await one.isOpenAfter(DEADLINE_MS)).toBe(false);
+    expect(await outcome).toBe('ECONNRESET');
   });
 
   it('leaves a connection to another instance open', async () => {

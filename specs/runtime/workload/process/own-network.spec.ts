@@ -18,6 +18,7 @@ import {
   sendToSlowReader,
   whyTransfersFail,
 } from '../../../../runtime/workload/process/transfer-test.ts';
+import { brokenConnectionSpecs } from '../../../support/broken-connections.ts';
 import { freePort } from '../../../support/mesh/free-port.ts';
 import { needs } from '../../../support/needs.ts';
 import { pace } from '../../../support/pace.ts';
@@ -110,13 +111,7 @@ describe.each(RELAYS)('ports that $program forwards', needs('root', 'pasta'), (r
     server.off('connection', echo);
   });
 
-  it('pass on a reset, so that a truncated answer does not look complete', async () => {
-    const [client, accepted] = await open(ports.first);
-    accepted.write('half');
-    await once(client, 'data');
-    accepted.resetAndDestroy();
-    await expect(once(client, 'end')).rejects.toMatchObject({ code: 'ECONNRESET' });
-  });
+  describe('the relay', () => brokenConnectionSpecs(() => open(ports.first)));
 
   it('serve other connections while one receiver does not read', async () => {
     const [stalled, unread] = await open(ports.first);
