@@ -214,7 +214,7 @@ const NO_COORDINATOR =
   'If you created a Coordinator here with `mesh coordinator init`, run `mesh coordinator start` and pass its address to `mesh up` with --coordinator. Otherwise, start the mesh without `coordinator = "none"`.';
 
 const NO_NETWORK =
-  'Make the program listen on the port in PORT. Or install passt, which lets each app use any port: apt-get install passt';
+  'Make the program listen on the port in PORT. Or install passt, which lets each app use any port: apt-get install passt. If it is installed, `mesh doctor` names what else is missing.';
 
 const NOT_LISTENING =
   'The program must listen on 127.0.0.1 at the port in PORT. In mesh.json, set "type": "worker" if it has no port, or raise health.startTimeoutMs if it starts slowly.';

@@ -46,6 +46,8 @@ export interface AppStatus {
   readonly budget: Budget | null;
   readonly slots: readonly SlotReport[];
   readonly endpoints: readonly Endpoint[];
+  /** The stable address of a TCP service on this server, such as `127.0.0.1:10300`. */
+  readonly serviceAddress?: string;
   readonly instances: readonly InstanceView[];
   /** Newest first. */
   readonly deployments: readonly Deployment[];

@@ -17,7 +17,10 @@ import type { Output } from '../../library/commands/output/output.ts';
 /** Limits the delay caused by an unresponsive DNS server. */
 const LOOKUP_MS = 2_000;
 
-type AppAddresses = Pick<AppStatus, 'app' | 'plan' | 'endpoints' | 'certificates'>;
+type AppAddresses = Pick<
+  AppStatus,
+  'app' | 'plan' | 'endpoints' | 'certificates' | 'serviceAddress'
+>;
 
 /** Prints the address of `app`, and anything that prevents remote clients from reaching it. */
 export async function noteAddress(
@@ -91,7 +94,7 @@ export const formatClaim = ({ host, path, port }: HostClaim): string =>
 /** Returns the app's main address, or undefined if the app does not listen on a port. */
 export function addressIn(info: MeshAddresses, status: AppAddresses): string | undefined {
   const { protocol, host } = new URL(status.endpoints[0]?.url ?? 'worker:');
-  if (protocol === 'tcp:') return host;
+  if (protocol === 'tcp:') return status.serviceAddress ?? host;
   if (protocol === 'worker:') return undefined;
   const { url, isOrdered } = appAddress(info, status);
   return isOrdered ? `${url} once it has its certificate: see mesh status ${status.app}` : url;

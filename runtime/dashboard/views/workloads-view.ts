@@ -85,7 +85,9 @@ export async function workloadLine(
     address: isServing
       ? appAddress(info, status).url
       : kind === 'tcp'
-        ? (status.endpoints[0]?.url ?? null)
+        ? ((status.serviceAddress && `tcp://${status.serviceAddress}`) ??
+          status.endpoints[0]?.url ??
+          null)
         : null,
     usage: used && !isServing ? { ...used, ...NO_REQUESTS } : used,
     diskBytes: source.disk?.(app)?.totalBytes ?? null,

@@ -260,6 +260,7 @@ export async function appStatus(
 ): Promise<AppStatus> {
   const all = viewOf(mesh, app);
   const view = { ...all, reports: all.reports.filter((one) => isReachable(mesh, one)) };
+  const serviceAddress = mesh.services.tcpAddressOf(app);
   return {
     app,
     ...(await stateOfApp(mesh, view).catch(failedWith)),
@@ -270,6 +271,7 @@ export async function appStatus(
     budget: await mesh.fabric.budget(app),
     slots: view.reports,
     endpoints: (await mesh.fabric.endpoints(app)).filter((one) => isReachable(mesh, one)),
+    ...(serviceAddress !== undefined && { serviceAddress }),
     instances: instances ?? (await instanceRows(mesh, { app })),
     deployments: view.deployments,
     ...(mesh.https && { certificates: certificatesOf(mesh.https, view.plan) }),

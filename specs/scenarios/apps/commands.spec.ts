@@ -160,7 +160,7 @@ describe('a TCP service', () => {
         .on('data', (d) => r.end(d)).on('error', () => { r.statusCode = 500; r.end(); }))
         .listen(process.env.PORT, '127.0.0.1');`;
     world.put('shop', { 'mesh.json': manifest(), 'server.js': client });
-    await world.run('run', 'my-kv', 'my-kv');
+    const { stderr } = await world.run('run', 'my-kv', 'my-kv');
     await world.run('run', 'shop', 'shop');
     expect(await world.ask('shop')).toBe('one');
 
@@ -168,6 +168,12 @@ describe('a TCP service', () => {
     await eventually(async () => expect(await world.ask('shop')).toBe('one'));
     await world.deploy('my-kv', { 'server.js': service.replace('one', 'two') });
     expect(await world.ask('shop')).toBe('two');
+
+    const [, address] = /It answers at (\S+)/.exec(stderr);
+    expect(
+      (await world.run('exec', 'shop', '--', 'printenv', 'MESH_SERVICE_MY_KV')).stdout.trim(),
+    ).toBe(address);
+    expect((await world.run('status', 'my-kv')).stdout).toContain(`address: ${address}`);
   });
 });
 

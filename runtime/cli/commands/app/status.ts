@@ -198,6 +198,7 @@ function formatStatus(status: StatusView, nowMs: number): string {
   for (const { text, command } of status.actorProblems ?? [])
     parts.push(`actors: ${text}. See: ${command}`);
   if (plan.hosts) parts.push(`hosts: ${plan.hosts.map(formatClaim).join(', ')}`);
+  if (status.serviceAddress) parts.push(`address: ${status.serviceAddress}`);
   if (status.gate) parts.push(`access: restricted by ${status.gate.join(' and ')}`);
   if (status.disk) parts.push(formatDisk(status.disk));
 
