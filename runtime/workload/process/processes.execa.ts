@@ -568,9 +568,10 @@ class MemoryWatch {
     const usage = usageOf(new Set([...this.#watched].map(({ identity }) => identity.pid)));
     for (const entry of this.#watched) {
       if ((usage.get(entry.identity.pid)?.ownBytes ?? 0) <= entry.bytesMax) continue;
-      // If the signal fails, the next poll tries again.
       entry.check ??= this.#killIfOver(entry)
-        .catch(() => undefined)
+        .catch(() => {
+          // The signal failed, and the next poll tries again.
+        })
         .finally(() => delete entry.check);
     }
     this.#timer = this.#clock.setTimeout(() => this.#poll(), POLL_MS);
