@@ -24,6 +24,8 @@ export interface DownEvent {
 /** The listeners for each watched path. */
 export class Watchers {
   readonly #byPath = new Map<string, Listeners<WatchEvent>>();
+  /** How many watched paths end in each ID. */
+  readonly #countsById = new Map<string, number>();
   readonly #logger: Logger | undefined;
 
   constructor(logger: Logger | undefined) {
@@ -34,18 +36,32 @@ export class Watchers {
     return this.#byPath.size === 0;
   }
 
-  has(path: string): boolean {
-    return this.#byPath.has(path);
+  /** Checks the ID first, because building and hashing each child's path would slow down a group restart. */
+  has(child: { readonly id: string; readonly path: string }): boolean {
+    return !this.isEmpty && this.#countsById.has(child.id) && this.#byPath.has(child.path);
   }
 
   add(path: string, listener: (event: WatchEvent) => void): () => void {
     let listeners = this.#byPath.get(path);
-    if (!listeners) this.#byPath.set(path, (listeners = new Listeners(this.#logger)));
+    if (!listeners) {
+      this.#byPath.set(path, (listeners = new Listeners(this.#logger)));
+      this.#count(path, 1);
+    }
+
     const remove = listeners.add(listener);
     return () => {
       remove();
-      if (listeners.isEmpty && this.#byPath.get(path) === listeners) this.#byPath.delete(path);
+      if (!listeners.isEmpty || this.#byPath.get(path) !== listeners) return;
+      this.#byPath.delete(path);
+      this.#count(path, -1);
     };
+  }
+
+  #count(path: string, change: number): void {
+    const id = path.slice(path.lastIndexOf('/') + 1);
+    const count = (this.#countsById.get(id) ?? 0) + change;
+    if (count === 0) this.#countsById.delete(id);
+    else this.#countsById.set(id, count);
   }
 
   /**

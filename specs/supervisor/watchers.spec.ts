@@ -50,6 +50,15 @@ describe('monitor', () => {
     );
   });
 
+  it('keeps children with the same ID apart', async () => {
+    await using world = await SupervisedWorld.up([child('x'), sub]);
+    const [outer, inner] = [monitored(world, 'root/x'), monitored(world, 'root/sub/x')];
+    await world.tree.terminateChild('root', 'x');
+    expect([outer.seen.length, inner.seen.length]).toEqual([1, 0]);
+    await world.tree.terminateChild('root/sub', 'x');
+    expect([outer.seen.length, inner.seen.length]).toEqual([1, 1]);
+  });
+
   it('also works for supervisors and the root', async () => {
     await using world = await SupervisedWorld.up([sub]);
     const inner = monitored(world, 'root/sub');

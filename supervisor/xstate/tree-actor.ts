@@ -93,7 +93,7 @@ export class Refs {
 
   /** Called when a supervisor removes a child. */
   removed(child: Child): void {
-    const last = child.finished ?? child.interrupted?.aborted;
+    const last = child.finished ?? child.aborted;
     const hasResult = last && (last === child.finished || last.status === 'error');
     if (!hasResult && this.#states.size + this.#results.size === 0) return;
     const { path } = child;
@@ -266,18 +266,13 @@ class TreeActor extends PathRef {
   getSnapshot(): Snapshot<unknown> {
     const { tree, childAt } = this.#port;
     return (this.#last =
-      tree.snapshotOf(this.id) ??
-      this.#final ??
-      childAt(this.id)?.interrupted?.crashed ??
-      this.#last);
+      tree.snapshotOf(this.id) ?? this.#final ?? childAt(this.id)?.crashed ?? this.#last);
   }
 
   /** The last snapshot of a child that has exited and will not be restarted. */
   get #final(): Snapshot<unknown> | undefined {
     const child = this.#port.childAt(this.id);
-    const last = child
-      ? (child.finished ?? child.interrupted?.aborted ?? this.#last)
-      : this.#state.last;
+    const last = child ? (child.finished ?? child.aborted ?? this.#last) : this.#state.last;
     return last && this.#refs.hasExitedPermanently(this.id) ? last : undefined;
   }
 
