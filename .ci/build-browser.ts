@@ -6,7 +6,7 @@ import * as leftOut from '../runtime/library/browser/left-out.ts';
 const { unavailable: _, ...replacements } = leftOut;
 
 /** The long text of an error code, which only `mesh explain` prints. */
-const EXPLANATION = /^ *explain: (?:(['"]).*\1(?: \+\n *)?)+,\n/gm;
+const EXPLANATION = /^\t*explain: (?:(['"]).*\1(?: \+\n\t*)?)+,\n/gm;
 
 /** Modules that are replaced as a whole, by the ends of their names. */
 const MODULES: Readonly<Record<string, string>> = {
