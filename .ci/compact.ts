@@ -2,9 +2,9 @@
 import { Visitor, parseSync } from 'rolldown/utils';
 
 /** One such character makes V8 store the whole module with two bytes per character. */
-const WIDE_CHARACTER = /[\u0100-\uffff]/g;
+export const WIDE_CHARACTER = /[\u0100-\uffff]/g;
 
-const escaped = (character: string): string =>
+export const escaped = (character: string): string =>
   `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
 
 /** A doc comment on lines of its own, or the compiler's indentation. */
