@@ -14,6 +14,7 @@ import {
   type UpstreamTls,
   type UpstreamTunnels,
 } from '../../edge/upstream-tls.ts';
+import { resetSocket } from '../../system/join-sockets.ts';
 import { isSameSecret } from '../../system/untrusted-input.ts';
 
 /**
@@ -74,8 +75,10 @@ function join(socket: Socket, target: Target, connections: Connections): void {
     buffer: Buffer.allocUnsafeSlow(READ_BYTES),
     callback: (length, bytes) => socket.write(Buffer.from(bytes.subarray(0, length))),
   });
+  let isOpened = false;
   upstream
     .once('secureConnect', () => {
+      isOpened = true;
       socket.write(OPENED);
       socket.pipe(upstream);
     })
@@ -83,7 +86,11 @@ function join(socket: Socket, target: Target, connections: Connections): void {
       if (isIdentityFault(upstream, error)) socket.end(UNAUTHENTICATED);
     })
     .on('end', () => socket.end())
-    .on('close', () => socket.end());
+    .on('close', (hadError) => {
+      // After a normal end, the edge would treat a truncated response without a length as complete.
+      if (isOpened && hadError && socket.writable) socket.write('', () => resetSocket(socket));
+      else socket.end();
+    });
   socket.on('drain', () => upstream.resume()).on('close', () => upstream.destroy());
 }
 
