@@ -72,16 +72,28 @@ async function startRollout(ports: WorkloadPorts, plan: Plan): Promise<boolean> 
   return true;
 }
 
+/** Whether the pending deployment may have other variables, secrets or ties than `earlier`. */
+function isReconfigured(history: readonly Deployment[], earlier: Deployment): boolean {
+  const [newest] = history;
+  if (newest?.outcome !== 'pending' || newest.restart === earlier.restart) return false;
+  const kinds = history
+    .filter((one) => one.generation > earlier.generation && one.outcome !== 'reverted')
+    .flatMap(({ changes = [] }) => changes.map(({ kind }) => kind));
+  // Changed ties, such as another volume, show only as a restart that nobody requested.
+  return kinds.includes('variables') || kinds.includes('secrets') || !kinds.includes('restart');
+}
+
 /**
- * How long to watch a version after the switch. A version that has succeeded before needs no trial
- * when it is scaled, restarted or rolled back to.
+ * How long to watch a version after the switch. A version that has succeeded with the same
+ * configuration needs no trial when it is scaled, restarted or rolled back to.
  */
 export async function trialMsOf(
   { files }: Pick<WorkloadPorts, 'files'>,
   digest: Plan['digest'],
   history: readonly Deployment[],
 ): Promise<number> {
-  if (history.some((one) => one.digest === digest && one.outcome === 'succeeded')) return 0;
+  const succeeded = history.find((one) => one.digest === digest && one.outcome === 'succeeded');
+  if (succeeded && !isReconfigured(history, succeeded)) return 0;
   // An unreadable spore fails at launch, so the rollout must still start and report that.
   const { stableMs } = await files.settings(digest).catch(() => DEFAULT_SETTINGS);
   return stableMs;

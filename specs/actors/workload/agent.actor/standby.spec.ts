@@ -6,8 +6,12 @@ import { playedFiles, playedWorkload } from '../../../support/workload-tree.ts';
 
 const { stableMs } = DEFAULT_SETTINGS;
 
-/** Two instances, a second after the switch to their second version. */
-async function switched(settings = {}) {
+const NEW_CODE = { digest: DIGEST_B };
+const configured = (values) => ({ configuration: { env: {}, once: {}, secrets: {}, ...values } });
+const NEW_VARIABLE = configured({ env: { URL: 'typo' } });
+
+/** Two instances, a second after the switch to the last of `plans`. */
+async function switched(settings = {}, plans = [NEW_CODE]) {
   const world = await playedWorkload(['node-1'], { files: playedFiles(settings) });
   const { fabric } = world.ports;
   const serving = async () => (await fabric.endpoints('hello')).map((one) => one.instance);
@@ -15,7 +19,7 @@ async function switched(settings = {}) {
   await fabric.publishPlan(planRequest({ min: 2, max: 2 }));
   await world.clock.advance(1_000 + stableMs);
   const old = await serving();
-  await fabric.publishPlan(planRequest({ min: 2, max: 2, digest: DIGEST_B }));
+  for (const plan of plans) await fabric.publishPlan(planRequest({ min: 2, max: 2, ...plan }));
   await world.clock.advance(1_500);
   const fresh = await serving();
   expect(new Set([...old, ...fresh]).size).toBe(4);
@@ -23,8 +27,14 @@ async function switched(settings = {}) {
 }
 
 describe('the instances that a new version has replaced', () => {
-  it('serve again if a new instance dies in its first seconds', async () => {
-    await using at = await switched();
+  it.each([
+    ['new code', [NEW_CODE]],
+    ['a new variable', [NEW_VARIABLE]],
+    ['a new secret', [{ ...configured({ secrets: { KEY: 'sealed' } }), restart: true }]],
+    ['another volume', [{ ties: { dataName: 'other' } }]],
+    ['the variable of a superseded deployment', [NEW_VARIABLE, { restart: true }]],
+  ])('serve again if an instance with %s dies in its first seconds', async (_, plans) => {
+    await using at = await switched({}, plans);
     const dying = at.machine.running.find(({ spec }) => spec.instance === at.fresh[0]);
     at.machine.end(dying.identity.pid);
     // No process starts in that time.
@@ -44,6 +54,11 @@ describe('the instances that a new version has replaced', () => {
     await using at = await switched();
     expect(at.running()).toHaveLength(4);
     await at.clock.advance(stableMs);
+    expect(at.running()).toEqual(at.fresh);
+  });
+
+  it('stop immediately after a plain restart', async () => {
+    await using at = await switched({}, [{ restart: true }]);
     expect(at.running()).toEqual(at.fresh);
   });
 
