@@ -62,8 +62,10 @@ export async function checkActors(
 
   const caused = new Set<string>();
   let count = 0;
+  let isPartial = false;
   for await (const { path, record } of actors) {
     if (clock.monotonicNow() > endMs) {
+      isPartial = true;
       warn(
         `The release check for ${kind.path} reached its time limit after ${count} actors. To check all actors, run \`mesh machine check --journal\`.`,
       );
@@ -75,6 +77,8 @@ export async function checkActors(
       if (!onlyWarns && !caused.has(what) && !wasBroken(record, kind, old)) caused.add(what);
   }
 
+  const describe = ({ what, stored, sample }: Pick<Finding, 'what' | 'stored' | 'sample'>) =>
+    `${what} (${isPartial ? 'at least ' : ''}${stored} stored, such as ${sample})`;
   const { findings, warnings } = check.result();
   const problems = findings.filter((finding) => !finding.isAccepted);
   const added = problems.filter(({ what }) => caused.has(what) && !old?.accepted?.includes(what));
@@ -92,9 +96,6 @@ export async function checkActors(
   // A finding that no longer occurs is forgotten, so that it is refused if it comes back.
   return problems.map(({ what }) => what);
 }
-
-const describe = ({ what, stored, sample }: Pick<Finding, 'what' | 'stored' | 'sample'>): string =>
-  `${what} (${stored} stored, such as ${sample})`;
 
 /** Throws MESH_ERR_CLUSTER_RELEASE_REFUSED, unless `MESH_ACCEPT` accepts this type of problem. */
 export function refuse(

@@ -110,7 +110,9 @@ it('the release check finds a rare state among more actors than it has time to c
   const migrate = (snapshot) => (count++, snapshot);
   const clock = { ...systemClock, monotonicNow: () => count * 100 };
   const next = shop({ state: 'review', version: '2', resume: { migrate } });
-  expect((await outcomeOf(next, { clock })).message).toContain(ORDER);
+  expect((await outcomeOf(next, { clock })).message).toContain(
+    `at least 1 stored, such as ${ORDER}`,
+  );
   expect(count).toBeLessThan(100);
   expect(log.join()).toContain('time limit');
 });
