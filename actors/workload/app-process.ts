@@ -144,6 +144,13 @@ interface StopSettings {
   readonly stopTimeoutMs?: number | undefined;
 }
 
+export const describeStopTimeout = ({
+  stopSignal = 'SIGTERM',
+  stopTimeoutMs = DEFAULT_SETTINGS.stopTimeoutMs,
+}: StopSettings): string =>
+  `The process was killed because it was still running ${stopTimeoutMs / 1000} s after ${stopSignal}. ` +
+  'It may have lost unsaved data.';
+
 /**
  * Sends the stop signal, waits for the processes and their descendants, and kills what is left
  * after the timeout.
@@ -156,8 +163,10 @@ export async function endProcesses(
   // Wait for all before killing any: several may belong to one instance, which is killed as a whole.
   await Promise.all(
     identities.map(async (identity) => {
-      if (await ports.processes.signal(identity, stopSignal))
-        await hasEnded(ports, identity, stopTimeoutMs);
+      const isRunning = await ports.processes.signal(identity, stopSignal);
+      if (!isRunning || (await hasEnded(ports, identity, stopTimeoutMs))) return;
+      const message = describeStopTimeout({ stopSignal, stopTimeoutMs });
+      ports.warn(`stopping process ${identity.pid}`, message);
     }),
   );
   await Promise.all(identities.map((identity) => killProcess(ports, identity)));

@@ -18,7 +18,7 @@ import type {
 import { instanceMachine } from '../../machines/workload/instance.machine.ts';
 import type { Reason } from '../../machines/workload/plan.ts';
 import { childSpec, type ChildSpec } from '../../supervisor/index.ts';
-import { endProcesses, killProcess, processSpecOf } from './app-process.ts';
+import { describeStopTimeout, endProcesses, killProcess, processSpecOf } from './app-process.ts';
 import { createInstanceCertificates, type InstanceCertificates } from './instance-certificates.ts';
 import { createHealthWatch, createStartWatch } from './health-watch.ts';
 import {
@@ -117,6 +117,20 @@ async function pruneLogs({ fabric, logs }: WorkloadPorts, app: string): Promise<
   await logs.prune(app, new Set(records.map(({ instance }) => instance)));
 }
 
+/** A killed process cannot say why it ended, so the mesh says it in both logs. Never rejects. */
+async function logKill(
+  { logs, warn }: WorkloadPorts,
+  { app, instance }: InstanceRecord,
+  message: string,
+): Promise<void> {
+  warn(`instance ${instance}`, message);
+  await logs
+    .note(app, instance, message)
+    .catch((error: unknown) => warn(`instance ${instance}`, error));
+}
+
+const OVER_MEMORY = 'The process was killed for exceeding its memory limit (nutrients.memory_mb).';
+
 const DAEMON =
   'The process exited with code 0 and left others running, so it probably went into the ' +
   'background. Start it so that it stays in the foreground.';
@@ -158,6 +172,7 @@ async function reap(
     failure === null ? [] : await ports.logs.tail(record.app, record.instance, LOG_TAIL_LINES);
   const portConflict = failure === null ? '' : await explainTaken(ports, context);
   const trial = failure && (await ports.actorFiles?.report(record.instance));
+  if (context.exit?.isOverMemory) await logKill(ports, record, OVER_MEMORY);
 
   await identities.release(record);
   // Continue on failure: a leftover directory is removed at the next start, but a leftover record
@@ -301,6 +316,10 @@ export function createInstanceLogic(ports: WorkloadPorts) {
           .switchEndpoints([], [context.record.instance])
           .catch((error: unknown) => ports.warn('removing an endpoint', error));
         if (process === null) return;
+        if (signal === 'SIGKILL') {
+          const message = `${describeStopTimeout(context.settings)} To allow more time, raise stopTimeoutMs.`;
+          void logKill(ports, context.record, message);
+        }
         ports.processes
           .signal(process, signal)
           .catch((error: unknown) => ports.warn(`sending ${signal} to ${process.pid}`, error));

@@ -86,6 +86,7 @@ export async function playedWorkload(
     logs: {
       prepare: async () => '/srv/log',
       tail: async () => [],
+      note: async () => {},
       limit: () => () => {},
       prune: async (app, keep) => void pruned.push({ app, keep: [...keep].toSorted() }),
       discard: async () => {},

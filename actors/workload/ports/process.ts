@@ -217,6 +217,8 @@ export interface LogFiles {
    * 1,000 characters.
    */
   tail(app: string, instance: string, lines: number): Promise<readonly string[]>;
+  /** Appends a line from the mesh to an existing log. */
+  note(app: string, instance: string, message: string): Promise<void>;
   /**
    * Keeps the log within its size limit until unsubscribed, however fast it grows. `onError` gets
    * only the first of consecutive failures.

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import { statSync } from 'node:fs';
-import { mkdir, readdir, rm } from 'node:fs/promises';
+import { constants, statSync } from 'node:fs';
+import { appendFile, mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
 import type { LogFiles } from '../../../actors/workload/ports/process.ts';
@@ -88,6 +88,12 @@ export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
       attempt(`Reading the log of ${instance}`, async () => {
         const path = pathOf(app, instance);
         return await locked(path, () => tailLog(path, lines, charsMax));
+      }),
+    note: (app, instance, message) =>
+      attempt(`Writing to the log of ${instance}`, async () => {
+        const path = pathOf(app, instance);
+        const flag = constants.O_WRONLY | constants.O_APPEND | constants.O_NOFOLLOW;
+        await locked(path, () => appendFile(path, `[mesh] ${message}\n`, { flag }));
       }),
     limit(app, instance, onError) {
       const path = pathOf(app, instance);

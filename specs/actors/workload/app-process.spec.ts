@@ -83,11 +83,12 @@ describe('endProcesses', () => {
     expect(left).toBe(0);
   });
 
-  it('kills a process that ignores SIGTERM after the grace period', async () => {
+  it('kills a process that ignores SIGTERM after the grace period, and warns', async () => {
     const { tookMs, left, warnings } = await ended(endProcess, 'no_listen,ignore_sigterm');
     expect(tookMs).toBeGreaterThanOrEqual(DEFAULT_SETTINGS.stopTimeoutMs);
     expect(tookMs).toBeLessThan(DEFAULT_SETTINGS.stopTimeoutMs + 100);
-    expect({ left, warnings }).toEqual({ left: 0, warnings: [] });
+    expect(left).toBe(0);
+    expect(warnings).toEqual([expect.stringMatching(/^stopping process \d+$/)]);
   });
 });
 

@@ -72,6 +72,7 @@ function portsOf(gates: Gates, world: World): WorkloadPorts {
     logs: {
       prepare: () => Promise.resolve('/log'),
       tail: () => Promise.resolve([]),
+      note: done,
       prune: done,
       limit: () => () => {},
     },

@@ -299,3 +299,26 @@ describe('the health check of an app', () => {
     expect(after).toEqual(before);
   });
 });
+
+describe('mesh logs', () => {
+  it('says why the mesh killed an instance', async () => {
+    await using world = await appWorld();
+    world.put('shop', {
+      'mesh.json': manifest({ stopTimeoutMs: 200, nutrients: { memory_mb: 100 } }),
+      'server.js': `${SERVER}
+        process.on('SIGTERM', () => {});
+        require('diagnostics_channel').subscribe('http.server.request.start', ({ request }) => {
+          if (request.url === '/grow') setTimeout(() => (global.kept = Buffer.alloc(2e8, 1)), 100);
+        });`,
+    });
+    const untilLogged = (pattern) =>
+      eventually(async () => expect((await world.run('logs', 'shop')).stdout).toMatch(pattern));
+    await world.run('run', 'shop', 'shop');
+
+    await world.run('restart', 'shop');
+    await untilLogged(/\[mesh\] .* still running 0.2 s after SIGTERM.*stopTimeoutMs/);
+
+    await world.ask('shop', '/grow');
+    await untilLogged(/\[mesh\] .* exceeding its memory limit/);
+  });
+});

@@ -23,6 +23,7 @@ it.each([true, false])(
 it('a run that is already being stopped does not time out', async () => {
   const manifest = { jobTimeoutMs: 5_000 };
   await using world = await jobsWorld({ manifest, mode: 'no_listen,ignore_sigterm' });
+  world.ports.warn.mockReturnValueOnce(undefined); // The kill is logged.
   await world.runByHand();
   await world.finish(world.runs.end('hello'), 1_000);
   // The virtual deadline of `end` can pass while the history is being written to a real disk.

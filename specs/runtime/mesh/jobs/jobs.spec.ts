@@ -137,6 +137,7 @@ describe('a job run', () => {
 
   it('is killed before its app is forgotten, if it ignores SIGTERM', async () => {
     await using world = await jobsWorld({ mode: 'no_listen,ignore_sigterm' });
+    world.ports.warn.mockReturnValueOnce(undefined);
     await world.nextMinute();
     const forgotten = world.runs.forget('hello');
     await settle();
@@ -144,6 +145,7 @@ describe('a job run', () => {
     await world.clock.advance(10_000);
     await world.finish(forgotten);
     expect([world.host.running, world.history()]).toEqual([[], []]);
+    expect(world.ports.warn.mock.lastCall[1]).toContain('10 s after SIGTERM');
   });
 
   it('is stopped at its timeout, and counts as failed', async () => {
