@@ -160,6 +160,7 @@ class SqliteJournal implements Journal {
   readonly createSplitter = createSplitter;
   /** The paths that have parts. The reference to the last written ones must not keep them in memory. */
   readonly #parts = new Map<string, WeakRef<Parts> | undefined>();
+  readonly #selectContent: ReturnType<Database['statement']>;
   #index = new JournalIndex();
   /** The sequence number of the newest row. */
   #seq = 0;
@@ -172,9 +173,13 @@ class SqliteJournal implements Journal {
     this.db = db;
     // Files created by older releases lack this index.
     db.exec('CREATE INDEX IF NOT EXISTS quarantine_path ON quarantine (path, seq)');
-    for (const found of db.statement('SELECT * FROM journal ORDER BY seq').iterate()) {
-      const row = found as unknown as Row;
-      this.#seq = Number(found['seq']);
+    // A restart reads every row, and SQLite returns arrays faster than objects.
+    const all = db.statement('SELECT seq, path, kind, record, ids, crc FROM journal ORDER BY seq');
+    this.#selectContent = db.statement('SELECT record, ids FROM journal WHERE seq = ?');
+    for (const statement of [all, this.#selectContent]) statement.setReturnArrays(true);
+    for (const { 0: seq, 1: path, 2: kind, 3: record, 4: ids, 5: crc } of all.iterate()) {
+      const row = { path, kind, record, ids, crc } as Row;
+      this.#seq = Number(seq);
       this.#index.add(this.#seq, row, isIntact(row));
     }
 
@@ -223,8 +228,8 @@ class SqliteJournal implements Journal {
 
   #read(seq: number): Row | undefined {
     if (this.#lastRead?.seq !== seq) {
-      const row = this.db.statement('SELECT record, ids FROM journal WHERE seq = ?').get(seq);
-      this.#lastRead = { seq, row: row as unknown as Row | undefined };
+      const values = this.#selectContent.get(seq);
+      this.#lastRead = { seq, row: values && ({ record: values[0], ids: values[1] } as Row) };
     }
     return this.#lastRead.row;
   }
