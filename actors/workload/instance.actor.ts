@@ -178,7 +178,7 @@ async function reap(
   // Continue on failure: a leftover directory is removed at the next start, but a leftover record
   // would look like an instance.
   await ports.files
-    .discard(record.instance)
+    .discard(record.instance, record.app)
     .catch((error: unknown) => ports.warn(`removing the files of ${record.instance}`, error));
   await ports.fabric.forgetInstance(record.instance);
   await pruneLogs(ports, record.app).catch((error: unknown) =>

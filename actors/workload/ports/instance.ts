@@ -34,8 +34,8 @@ export interface SporeFiles {
    * determines the socket path.
    */
   settings(digest: Digest, instance?: string): Promise<LaunchSettings>;
-  /** Removes the instance's folder. Idempotent. */
-  discard(instance: string): Promise<void>;
+  /** Removes the instance's folder. Idempotent. `app` avoids a search through all instances. */
+  discard(instance: string, app?: string): Promise<void>;
 }
 
 /** The files through which the mesh and the keyed actors of an app inform each other. */

@@ -57,7 +57,7 @@ export class GuardedFiles implements FileGuard {
     settings: (...request) => this.#files.settings(...request),
     unpack: async (...request) => this.#files.unpack?.(...request),
     prepare: (record, signal) => this.#prepare(record, signal),
-    discard: (instance) => this.#discard(instance),
+    discard: (instance, app) => this.#discard(instance, app),
   };
 
   async rescue(app: string): Promise<Rescue[]> {
@@ -134,9 +134,10 @@ export class GuardedFiles implements FileGuard {
     return prepared ?? this.#files.prepare(record, signal);
   }
 
-  async #discard(instance: string): Promise<void> {
+  async #discard(instance: string, app: string | undefined): Promise<void> {
     const mesh = this.#parts();
-    const records = this.#oneOffs.delete(instance) ? [] : await mesh.fabric.instances();
+    const filter = app === undefined ? {} : { app };
+    const records = this.#oneOffs.delete(instance) ? [] : await mesh.fabric.instances(filter);
     const record = records.find((other) => other.instance === instance);
 
     if (record && (await this.#mustHold(record))) {
