@@ -52,9 +52,12 @@ async function connectToSelf(): Promise<Duplicate | null> {
       listener.onconnection = (_status, handle) => resolve(handle as PipeHandle | undefined);
     });
     const sender = new bindings.Pipe(IPC);
-    const request = Object.assign(new bindings.PipeConnectWrap(), { oncomplete() {} });
+    const request = new bindings.PipeConnectWrap();
+    const connected = new Promise<number>((resolve) => (request.oncomplete = resolve));
     if (listener.bind(path) !== 0 || listener.listen(1) !== 0) return null;
-    if (sender.connect(request, path) !== 0) return null;
+    // libuv queues a write until it has connected, and drops it if its socket closes meanwhile. Each
+    // later caller would then get the next caller's socket.
+    if (sender.connect(request, path) !== 0 || (await connected) !== 0) return null;
     const end = await accepted;
     // An accepted handle cannot receive descriptors, so reopen it as an IPC pipe.
     const receiver = new bindings.Pipe(IPC);
