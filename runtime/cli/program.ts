@@ -1,5 +1,5 @@
 /** The `mesh` program: its commands and aliases, its state directory, and its suggestions. */
-import { readFileSync, statSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import { parse, resolve } from 'node:path';
 import type { Command, CommanderError } from 'commander';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
@@ -183,11 +183,10 @@ function runningHomes(): string[] {
   try {
     const paths = readFileSync('/proc/net/unix', 'utf8').matchAll(/ (\/.*)\/mesh\.sock$/gm);
     const homes = [...new Set([...paths].map(([, home = '']) => home))];
-    return homes.filter(
-      (home) => statSync(home, { throwIfNoEntry: false })?.uid === process.getuid?.(),
-    );
+    // Another user's directory may be inaccessible.
+    return homes.filter((home) => existsSync(home) && statSync(home).uid === process.getuid?.());
   } catch {
-    // The list exists only on Linux, and a directory may be inaccessible.
+    // The list exists only on Linux.
     return [];
   }
 }

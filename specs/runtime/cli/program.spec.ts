@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { expect, it } from 'vitest';
 import { cliError } from '../../../runtime/cli/errors.ts';
@@ -15,6 +15,15 @@ it('withBetterHint suggests --home if a mesh is running in another state directo
   mkdirSync(home);
   const server = createServer().listen(`${home}/mesh.sock`);
   await once(server, 'listening');
+
+  // A link to itself stands for another user's directory, because even root cannot inspect it.
+  const foreign = folder.file('foreign');
+  mkdirSync(foreign);
+  await using other = createServer().listen(`${foreign}/mesh.sock`);
+  await once(other, 'listening');
+  rmSync(foreign, { recursive: true });
+  symlinkSync(foreign, foreign);
+
   const error = controlError('MESH_ERR_CONTROL_UNREACHABLE', 'No mesh answers.');
   expect(withBetterHint(error, USAGE)).toMatchObject({
     code: error.code,
