@@ -47,6 +47,8 @@ export class Packages {
   readonly #dropped = new Set<string>();
   /** The last digest of each removed app. */
   readonly #last = new Map<string, string>();
+  /** Referenced packages that are not images. This saves 100 manifest reads in each deployment. */
+  readonly #nonImages = new Set<string>();
   readonly #starting: string[] = [];
   /** Undefined while the plans are unknown, in which case nothing is removed. */
   #plans: readonly Plan[] | undefined;
@@ -156,9 +158,7 @@ export class Packages {
         const good = history.filter(({ outcome }) => outcome === 'succeeded');
         const newest = [...new Set(good.map(({ digest }) => digest))].slice(0, IMAGES_KEPT);
         const isKept = ({ digest }: Pick<Plan, 'digest'>, index: number): boolean =>
-          index === 0 ||
-          newest.includes(digest) ||
-          readUnverifiedManifest(join(this.#parts.folder, `${digest}.spore`))?.image === undefined;
+          index === 0 || newest.includes(digest) || !this.#isImage(digest);
         const referenced = [plan, ...history.filter(isKept)];
         const versions = new Map(referenced.map(({ digest, version }) => [digest, version]));
         await this.#replace(plan.app, { plan, versions });
@@ -168,14 +168,24 @@ export class Packages {
     return seen;
   }
 
+  #isImage(digest: string): boolean {
+    if (this.#nonImages.has(digest)) return false;
+    const manifest = readUnverifiedManifest(join(this.#parts.folder, `${digest}.spore`));
+    if (manifest && manifest.image === undefined) this.#nonImages.add(digest);
+    return manifest?.image !== undefined;
+  }
+
   async #replace(app: string, next?: References): Promise<void> {
     const before = this.#references.get(app);
     if (next) this.#references.set(app, next);
     else this.#references.delete(app);
     if (before === undefined) return;
     const { digest: last } = before.plan;
-    for (const digest of before.versions.keys())
-      if (next ? !next.versions.has(digest) : digest !== last) this.#dropped.add(digest);
+    for (const digest of before.versions.keys()) {
+      if (next?.versions.has(digest)) continue;
+      this.#nonImages.delete(digest);
+      if (next || digest !== last) this.#dropped.add(digest);
+    }
     if (next === undefined) {
       this.#last.set(app, last);
       if (!this.#isReferenced(last)) this.#repo.renew(last);

@@ -514,9 +514,9 @@ function requestOf(plan: PlanRow): PlanRequest {
 
 /** The newest deployments of an app and of the processes that were deployed with it. */
 function deployedTogether(db: Database, app: string): DeploymentRow[] {
-  const [own] = rows.deploymentRows(db, app);
+  const own = rows.newestDeployment(db, app);
   if (own === undefined) return [];
-  const others = processRows(db, app).flatMap((one) => rows.deploymentRows(db, one.app)[0] ?? []);
+  const others = processRows(db, app).flatMap((one) => rows.newestDeployment(db, one.app) ?? []);
   return [own, ...others.filter((one) => isDeployedWith(one, own.generation))];
 }
 
@@ -653,11 +653,11 @@ function earlierSettings(db: Database, app: string, generation: number) {
 
 /** A redeployment keeps the commit of a digest and the project of an app. */
 function originOf(db: Database, { app, digest }: PlanRow, given?: Origin): Origin | null {
-  const earlier = rows.deploymentRows(db, app);
-  const project = given?.project ?? earlier[0]?.origin?.project;
+  const project = given?.project ?? rows.newestDeployment(db, app)?.origin?.project;
   const origin = project === undefined ? given : { ...given, project };
   if (origin?.commit !== undefined) return origin;
-  const known = earlier.find((row) => row.digest === digest && row.origin?.commit !== undefined);
+  const earlier = rows.deploymentsOfDigest(db, app, digest);
+  const known = earlier.find((row) => row.origin?.commit !== undefined);
   if (!known?.origin) return origin ?? null;
   const { by: _by, onBehalfOf: _onBehalfOf, project: _project, ...commit } = known.origin;
   return { ...origin, ...commit };
@@ -728,7 +728,7 @@ function transferHosts(db: Database, plan: PlanRow, hosts: readonly HostClaim[])
     if (app === plan.app || kept(otherHosts).length === otherHosts.length) continue;
     rows.putPlan(db, { ...other, hosts: kept(otherHosts) });
     // Otherwise the other app would get the hosts back when one of its processes is deployed.
-    const [newest] = rows.deploymentRows(db, app);
+    const newest = rows.newestDeployment(db, app);
     if (newest?.hosts) rows.putDeployment(db, { ...newest, hosts: kept(newest.hosts) });
   }
   rows.putPlan(db, { ...plan, hosts });
@@ -942,7 +942,7 @@ function revertWithoutData(db: Database, nowMs: number): void {
  * longer has.
  */
 function finish(db: Database, app: string, nowMs: number): void {
-  const [plan, [newest]] = [rows.planRow(db, app), rows.deploymentRows(db, app)];
+  const [plan, newest] = [rows.planRow(db, app), rows.newestDeployment(db, app)];
   if (plan === undefined || newest?.outcome !== 'succeeded') return;
   if (newest.hosts) transferHosts(db, plan, newest.hosts);
   for (const one of processRows(db, app))

@@ -106,6 +106,16 @@ export function deploymentRows(db: Database, app: string): DeploymentRow[] {
   return selectDeployments(db, 'app = :app', { app });
 }
 
+export function newestDeployment(db: Database, app: string): DeploymentRow | undefined {
+  const newest = 'SELECT MAX(generation) FROM deployments WHERE app = :app';
+  return selectDeployments(db, `app = :app AND generation = (${newest})`, { app })[0];
+}
+
+/** Newest first. */
+export function deploymentsOfDigest(db: Database, app: string, digest: string): DeploymentRow[] {
+  return selectDeployments(db, 'app = :app AND digest = :digest', { app, digest });
+}
+
 export function pendingDeployment(db: Database, app: string): DeploymentRow | undefined {
   return selectDeployments(db, "app = :app AND outcome = 'pending'", { app })[0];
 }

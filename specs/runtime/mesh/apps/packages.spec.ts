@@ -4,6 +4,7 @@ import { Packages } from '../../../../runtime/mesh/apps/packages.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import { createFabric } from '../../../../runtime/workload/fabric/fabric.sqlite.ts';
 import { HISTORY_PER_APP_MAX } from '../../../../runtime/workload/fabric/limits.ts';
+import { LOCAL_CRC_OFFSET, MANIFEST_OFFSET } from '../../../../runtime/workload/spore/layout.ts';
 import { storePacked } from '../../../../runtime/workload/spore/repo.fs.ts';
 import { scratch } from '../../../support/scratch.ts';
 
@@ -99,6 +100,22 @@ describe('Packages', () => {
     expect(at.stored()).toEqual([2, 3]);
     await at.packages.forget('shop', true);
     expect(at.stored()).toEqual([2]);
+  });
+
+  it('keeps five images and every other package, also if a manifest was unreadable at first', async () => {
+    await using at = await world();
+    const writeManifest = (nth, manifest) => {
+      const [header, text] = [Buffer.alloc(MANIFEST_OFFSET), Buffer.from(JSON.stringify(manifest))];
+      header.writeUInt32LE(text.length, LOCAL_CRC_OFFSET + 8);
+      writeFileSync(`${at.folder}/${digestOf(nth)}.spore`, Buffer.concat([header, text]));
+    };
+    for (let nth = 1; nth <= 8; nth++) await at.deploy('shop', nth);
+    expect(at.stored()).toHaveLength(8);
+
+    writeManifest(1, {});
+    for (let nth = 2; nth <= 8; nth++) writeManifest(nth, { image: {} });
+    for (const nth of [8, 8]) await at.deploy('shop', nth);
+    expect(at.stored()).toEqual([1, 4, 5, 6, 7, 8]);
   });
 
   it('removes the other old packages if one cannot be removed', async () => {
