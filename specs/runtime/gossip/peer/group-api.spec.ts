@@ -252,6 +252,21 @@ describe('an excluded member', { tags: ['slow'] }, () => {
     for (const peer of [ann, bob]) expect(await heard(peer)).toContain('back');
   });
 
+  it('can join again if the inviter has changed its own key since', async () => {
+    await using at = await joined();
+    const { ann, bob } = at;
+    await inSteps(
+      at,
+      () => change(ann, 'rotate', bob),
+      () => ann.api.rotateKey(),
+      () => change(ann, 'invite', bob),
+      () => change(bob, 'join'),
+      () => say(bob, 'back'),
+      () => say(ann, 'welcome'),
+    );
+    expect([await heard(ann), await heard(bob)]).toEqual([['back'], ['welcome']]);
+  });
+
   it.each(['delayed', 'renewed'])('stays invited if its earlier exclusion is %s', async (how) => {
     await using at = await joined('eve');
     const [ann, bob, eve] = at.peers;
