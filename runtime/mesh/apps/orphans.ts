@@ -6,12 +6,23 @@ import { formerPath, writeHomeRecord } from '../../system/home-record.ts';
 import type { Version } from '../../workload/spore/spore-files.fs.ts';
 import type { MeshParts } from '../compose.ts';
 
+/** One scan misses a process that is forked just after it, such as a starting instance's relay. */
+const SCANS_MAX = 3;
+
 /** Gracefully stops this state directory's processes, except those whose tokens are in `known`. */
 export async function stopStrays(
   ports: MeshParts['ports'],
   known: ReadonlySet<string>,
 ): Promise<void> {
-  await endProcesses(ports, await ports.processes.strays(ports.homeId, known));
+  const handled = new Set<number>();
+  for (let scan = 0; scan < SCANS_MAX; scan++) {
+    const found = await ports.processes.strays(ports.homeId, known);
+    const strays = found.filter(({ pid }) => !handled.has(pid));
+    if (strays.length === 0) return;
+
+    for (const { pid } of strays) handled.add(pid);
+    await endProcesses(ports, strays);
+  }
 }
 
 /** How many versions of an app stay unpacked, so that a rollback is fast. */

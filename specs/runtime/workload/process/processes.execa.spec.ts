@@ -23,6 +23,7 @@ import type {
   ProcessIdentity,
   ProcessExit,
 } from '../../../../machines/workload/instance-record.ts';
+import { stopStrays } from '../../../../runtime/mesh/apps/orphans.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import {
   isRunning,
@@ -356,6 +357,17 @@ describe('a confined process', () => {
       await exitOf(identity);
       expect(await strays()).toEqual([]);
     });
+  });
+
+  it('stops a stray without a token that was forked after the first scan', async () => {
+    const { processes, homeId } = world;
+    const script = `trap 'setsid sleep 60 & sleep 0.2; exit' TERM; echo ready; while :; do sleep 0.05; done`;
+    const spec = program('env', '-i', '/bin/sh', '-c', script);
+    await processes.spawn(spec);
+    await until(() => logOf(spec).includes('ready'), 'the trap');
+
+    await stopStrays({ processes, homeId, clock: systemClock, warn: () => {} }, new Set());
+    expect(await processes.strays(homeId, new Set())).toEqual([]);
   });
 
   /** Puts a bubblewrap on the PATH whose first starts fail as they do when a mount disappears. */
