@@ -69,6 +69,17 @@ const exitOf = async (identity: ProcessIdentity) => {
 };
 
 describe('Processes (execa)', () => {
+  it('stops a stray without a token that was forked after the first scan', async () => {
+    const { processes, homeId } = world;
+    const script = `trap 'setsid sleep 60 & sleep 0.2; exit' TERM; echo ready; while :; do sleep 0.05; done`;
+    const spec = program('env', '-i', '/bin/sh', '-c', script);
+    await processes.spawn(spec);
+    await until(() => logOf(spec).includes('ready'), 'the trap');
+
+    await stopStrays({ processes, homeId, clock: systemClock, warn: () => {} }, new Set());
+    expect(await processes.strays(homeId, new Set())).toEqual([]);
+  });
+
   describe.each(MODES)('onRuntimeDeath %j', (onRuntimeDeath) => {
     it('gives the process the declared environment and its token, and nothing else', async () => {
       process.env['MESH_SPEC_SECRET'] = 'of the runtime';
@@ -357,17 +368,6 @@ describe('a confined process', () => {
       await exitOf(identity);
       expect(await strays()).toEqual([]);
     });
-  });
-
-  it('stops a stray without a token that was forked after the first scan', async () => {
-    const { processes, homeId } = world;
-    const script = `trap 'setsid sleep 60 & sleep 0.2; exit' TERM; echo ready; while :; do sleep 0.05; done`;
-    const spec = program('env', '-i', '/bin/sh', '-c', script);
-    await processes.spawn(spec);
-    await until(() => logOf(spec).includes('ready'), 'the trap');
-
-    await stopStrays({ processes, homeId, clock: systemClock, warn: () => {} }, new Set());
-    expect(await processes.strays(homeId, new Set())).toEqual([]);
   });
 
   /** Puts a bubblewrap on the PATH whose first starts fail as they do when a mount disappears. */
