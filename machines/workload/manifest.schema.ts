@@ -157,7 +157,7 @@ const edge = z.strictObject({
   bodyIdleTimeoutMs: milliseconds(1).exactOptional(),
   /**
    * How long requests wait while the app has no instance. Default: `health.startTimeoutMs` plus 30
-   * s.
+   * s, plus any `stopTimeoutMs` beyond 10 s.
    */
   waitMs: milliseconds(0).exactOptional(),
   /** `stream` forwards requests as they arrive. By default they are buffered until complete. */

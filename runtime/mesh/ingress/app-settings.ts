@@ -12,13 +12,15 @@ import type { EarlierRelease } from '../../workload/earlier-release.fs.ts';
  * after a failed deployment.
  */
 const AROUND_START_MS = 30_000;
+/** The part of that time that is for the old instance. A longer `stopTimeoutMs` extends the wait. */
+const EXIT_MS = 10_000;
 
 export const unlimited = <Limits extends { readonly bodyBytesMax?: number }>(
   limits: Limits,
 ): Limits => (limits.bodyBytesMax === 0 ? { ...limits, bodyBytesMax: Infinity } : limits);
 
 function settingsIn(manifest: SporeManifest, isFrom020: boolean): EdgeAppSettings {
-  const { edge, serve, type = 'web', schedule, health } = manifest;
+  const { edge, serve, type = 'web', schedule, health, stopTimeoutMs = 0 } = manifest;
   const { requests, requestsPerSecond, sessions, compress, waitMs, ...rest } = edge ?? {};
   const {
     keepPath,
@@ -30,9 +32,10 @@ function settingsIn(manifest: SporeManifest, isFrom020: boolean): EdgeAppSetting
   const gate = gateIn(edge);
   const isWeb = type === 'web' && schedule === undefined;
   const isHttp2 = serve?.protocol === 'h2c';
+  const slowExitMs = Math.max(0, stopTimeoutMs - EXIT_MS);
   return {
     limits: unlimited(limits),
-    waitMs: isWeb ? (waitMs ?? health.startTimeoutMs + AROUND_START_MS) : 0,
+    waitMs: isWeb ? (waitMs ?? health.startTimeoutMs + AROUND_START_MS + slowExitMs) : 0,
     // A gRPC call may be a bidirectional stream.
     streamsRequests: requests === 'stream' || (requests === undefined && isHttp2),
     ...(requestsPerSecond !== undefined && { requestsPerSecond }),

@@ -104,3 +104,13 @@ it.each([
     expect(settingsFor([]).drainsStreams).toBe(drains);
   },
 );
+
+it.each([
+  [{ stopTimeoutMs: 1000 }, 60_000],
+  [{ stopTimeoutMs: 90_000 }, 140_000],
+  [{ stopTimeoutMs: 90_000, edge: { waitMs: 5 } }, 5],
+])('with %j, requests wait %i ms for the next instance', async (fields, waitMs) => {
+  const manifest = async () => ({ health: { startTimeoutMs: 30_000 }, ...fields });
+  const settings = await readAppSettings({ history: async () => [] }, { manifest }, planRequest());
+  expect(settings([]).waitMs).toBe(waitMs);
+});
