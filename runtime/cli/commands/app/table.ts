@@ -85,9 +85,12 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
       },
       {
         flags: '--cpu <milli>',
-        summary: 'resource limit: total CPU of all instances, in thousandths of a core',
+        summary: 'budget for all instances, in thousandths of a core; it does not limit their use',
       },
-      { flags: '--memory <mb>', summary: 'resource limit: total memory of all instances, in MiB' },
+      {
+        flags: '--memory <mb>',
+        summary: 'budget for all instances, in MiB; to limit their use, set nutrients.memory_mb',
+      },
       ...FOLLOW,
       { flags: '-f, --follow', summary: 'with --json: print a line for each step' },
     ],
