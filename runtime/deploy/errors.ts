@@ -22,7 +22,7 @@ export const DEPLOY_ERRORS = {
   MESH_ERR_CLI_DEPLOYMENT_FAILED: {
     hint: 'Fix the error above, then build and deploy again. See also `mesh logs APP`.',
     explain:
-      'The new instances did not start, and there is no previous version to roll back to. The app is not running.',
+      'The new instances did not start, and no previous version was running. The app is not running.',
   },
   MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN: {
     hint: 'See `mesh history APP` for the newer deployment.',

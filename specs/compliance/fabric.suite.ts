@@ -318,6 +318,54 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.assignments('hello')).toEqual([]);
     });
 
+    describe('of a stopped app', () => {
+      beforeEach(async () => {
+        await join(world, 'node-1');
+        await deploy();
+        await fabric.stopApp('hello');
+      });
+
+      async function fail(request = {}) {
+        const { generation } = await publish(request);
+        return fabric.endDeployment('hello', generation, 'reverted', REASON);
+      }
+
+      it('leaves the app stopped, even after a superseded attempt', async () => {
+        await publish({ digest: DIGEST_B, max: 2 });
+        expect(await fail({ digest: DIGEST_B })).toMatchObject({ outcome: 'failed' });
+        expect(await fabric.plan('hello')).toMatchObject({ digest: DIGEST_A, intent: 'stop' });
+        expect(await fabric.assignments('hello')).toEqual([]);
+      });
+
+      it.each([
+        ['another version', { digest: DIGEST_B }],
+        ['a restart', { restart: true }],
+        ['other settings', { configuration: { env: {}, secrets: {} } }],
+      ])('keeps the settings that were saved before each attempt with %s', async (_, request) => {
+        for (const value of ['first', 'second']) {
+          const saved = { env: { MODE: value }, secrets: { KEY: value } };
+          await fabric.configure('hello', { ...saved, remove: [] });
+          await publish(request);
+          await fail(request);
+
+          const { intent, restart } = await fabric.plan('hello');
+          expect(intent).toBe('stop');
+          expect(await fabric.configuration('hello', restart)).toEqual(saved);
+        }
+      });
+
+      it('does not start the app with the settings that the deployment replaced', async () => {
+        await fail({ configuration: { env: { MODE: 'new' }, secrets: {} } });
+        expect(await fabric.plan('hello')).toMatchObject({ intent: 'stop', restart: 0 });
+      });
+
+      it('keeps trying after a plain start, and no longer treats the app as stopped', async () => {
+        expect(await fail({ restart: true })).toMatchObject({ outcome: 'reverted' });
+        expect(await fail({ digest: DIGEST_B })).toMatchObject({ outcome: 'reverted' });
+        expect(await fabric.plan('hello')).toMatchObject({ digest: DIGEST_A, intent: 'run' });
+      });
+    });
+
     it('is ignored for a deployment that is no longer pending', async () => {
       await join(world, 'node-1');
       await publish();

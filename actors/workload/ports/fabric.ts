@@ -96,6 +96,7 @@ export interface Fabric {
    * Finishes that generation's deployment; ignored unless it is pending. `reverted` republishes the
    * last successful plan in the same transaction, as a new generation whose slots may `serve` (with
    * `revertOf` set). If there is no such plan, the outcome is `failed` and the app is stopped.
+   * The same applies if the app was stopped, and the deployment had another version or settings.
    */
   endDeployment(
     app: string,

@@ -619,6 +619,10 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
       `Publishing ${plan.app} needs ${growth} more slots, but the mesh has only ${room.slotsFree()} left.`,
     );
 
+  // If this deployment fails, it returns to the settings that were saved since the stop.
+  const stopEntry = last?.intent === 'stop' && stopInEffect(db, plan.app);
+  if (stopEntry) rows.putDeployment(db, { ...stopEntry, restart: last.restart });
+
   endPending(db, request.app, 'superseded', nowMs);
   const before = rows.configurationRow(db, plan.app, last?.restart ?? 0);
   const settings = configuration ?? before;
@@ -949,6 +953,32 @@ function finish(db: Database, app: string, nowMs: number): void {
     if (one.digest !== plan.digest) stop(db, { app: one.app }, nowMs);
 }
 
+/** Returns the history entry that stopped the app, unless a deployment has since left it running. */
+function stopInEffect(db: Database, app: string): DeploymentRow | undefined {
+  const entry = rows
+    .deploymentRows(db, app)
+    .find(({ outcome }) => !['pending', 'superseded', 'failed'].includes(outcome));
+  return entry?.changes?.some(({ kind }) => kind === 'stop') ? entry : undefined;
+}
+
+/**
+ * Returns the history entry that a failed plan goes back to. A stopped app stays stopped, because
+ * its old code or settings may be the reason for the stop. The exception is a start that changed
+ * neither of them.
+ */
+function revertTarget(db: Database, plan: PlanRow): DeploymentRow | undefined {
+  const good = rows.lastSucceeded(db, plan.app);
+  const stopEntry = stopInEffect(db, plan.app);
+  if (good === undefined || stopEntry === undefined) return good;
+
+  const settingsAt = (restart: number) =>
+    rows.configurationRow(db, plan.app, restart) ?? NO_SETTINGS;
+  const hasSameSettings = [plan, stopEntry].every(({ restart }) =>
+    isDeepStrictEqual(settingsAt(restart), settingsAt(good.restart)),
+  );
+  return plan.digest === stopEntry.digest && hasSameSettings ? good : stopEntry;
+}
+
 function revert(
   db: Database,
   plan: PlanRow,
@@ -956,11 +986,12 @@ function revert(
   nowMs: number,
 ): DeploymentRow | null {
   const { app, generation } = plan;
-  const good = rows.lastSucceeded(db, app);
-  const ended = endPending(db, app, good ? 'reverted' : 'failed', nowMs, reason);
-  const { digest, version, restart, min, max, strategy, nutrients } = good ?? plan;
+  const target = revertTarget(db, plan);
+  const keepsRunning = target?.outcome === 'succeeded';
+  const ended = endPending(db, app, keepsRunning ? 'reverted' : 'failed', nowMs, reason);
+  const { digest, version, restart, min, max, strategy, nutrients } = target ?? plan;
   const successor = { ...plan, digest, version, restart, min, max, strategy, nutrients };
-  const intent = good ? 'run' : 'stop';
+  const intent = keepsRunning ? 'run' : 'stop';
   putSuccessor(db, { ...successor, intent, revertOf: generation }, generation, nowMs);
   return ended;
 }
