@@ -76,9 +76,14 @@ async function startRollout(ports: WorkloadPorts, plan: Plan): Promise<boolean> 
 function isReconfigured(history: readonly Deployment[], earlier: Deployment): boolean {
   const [newest] = history;
   if (newest?.outcome !== 'pending' || newest.restart === earlier.restart) return false;
-  const kinds = history
-    .filter((one) => one.generation > earlier.generation && one.outcome !== 'reverted')
-    .flatMap(({ changes = [] }) => changes.map(({ kind }) => kind));
+  const since = history.filter(
+    (one) => one.generation > earlier.generation && one.outcome !== 'reverted',
+  );
+  // Settings that were saved while the app was stopped show only in the entry of the stop.
+  if (since.some((one) => one.outcome === 'stopped' && one.restart !== earlier.restart))
+    return true;
+
+  const kinds = since.flatMap(({ changes = [] }) => changes.map(({ kind }) => kind));
   // Changed ties, such as another volume, show only as a restart that nobody requested.
   return kinds.includes('variables') || kinds.includes('secrets') || !kinds.includes('restart');
 }

@@ -167,6 +167,20 @@ describe('a journal outside the volume', () => {
     expect(await world.ask('idle')).toBe('first goodbye goodbye');
   });
 
+  it.each([
+    ['old', () => world.run('restart', 'old')],
+    ['fixed', () => deploy('fixed', KEEP)],
+  ])('reaches the %s version after a failed deployment of a stopped app', async (app, start) => {
+    await succeeds(deploy(app));
+    await world.ask(app, '/?one');
+    await stop(app);
+    const { stderr } = await deploy(app, { ...KEEP, args: ['broken'] });
+    expect(stderr).toContain('MESH_ERR_CLI_DEPLOYMENT_FAILED');
+
+    await succeeds(start());
+    expect(await world.ask(app)).toMatch(/^one goodbye( broken)+$/);
+  });
+
   it('is refused in place of the journal on the volume', async () => {
     await succeeds(deploy('drop', KEEP));
     await world.ask('drop', '/?precious');

@@ -100,3 +100,16 @@ describe('an instance with a fixed port, if network isolation is unavailable,', 
     expect(concurrent).toEqual([0, 0]);
   });
 });
+
+it('watches a restart with a variable that was saved while the app was stopped', async () => {
+  await using at = await switched({}, [{ restart: true }]);
+  await at.fabric.stopApp('hello');
+  await at.clock.advance(1_000);
+  await at.fabric.configure('hello', { env: { URL: 'typo' }, secrets: {}, remove: [] });
+  await at.fabric.publishPlan(planRequest({ min: 2, max: 2, restart: true }));
+
+  await at.clock.advance(1_500);
+  expect((await at.fabric.history('hello'))[0].outcome).toBe('pending');
+  await at.clock.advance(stableMs);
+  expect((await at.fabric.history('hello'))[0].outcome).toBe('succeeded');
+});
