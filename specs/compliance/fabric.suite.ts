@@ -359,6 +359,31 @@ function specify(make: MakeFabricWorld): void {
         expect(await fabric.plan('hello')).toMatchObject({ intent: 'stop', restart: 0 });
       });
 
+      it.each([
+        ['hello', 'hello-worker'],
+        ['hello-worker', 'hello'],
+      ])('leaves all processes stopped if %s fails after %s has started', async (bad, good) => {
+        const processes = [{ app: 'hello-worker', min: 1, max: 1, strategy: 'blue_green' }];
+        const end = async (app, outcome, reason = null) =>
+          fabric.endDeployment(app, (await fabric.plan(app)).generation, outcome, reason);
+        const saved = { env: { MODE: 'new' }, secrets: { KEY: 'new' } };
+        await publish({ processes });
+        for (const app of [good, bad]) await end(app, 'succeeded');
+        await fabric.stopApp('hello');
+        await fabric.configure('hello', { ...saved, remove: [] });
+
+        await publish({ digest: DIGEST_B, processes });
+        await end(good, 'succeeded');
+        await end(bad, 'reverted', REASON);
+
+        for (const app of [good, bad]) {
+          const plan = await fabric.plan(app);
+          expect(plan).toMatchObject({ digest: DIGEST_A, intent: 'stop' });
+          expect(await fabric.configuration(app, plan.restart)).toMatchObject(saved);
+          expect(await fabric.assignments(app)).toEqual([]);
+        }
+      });
+
       it('keeps trying after a plain start, and no longer treats the app as stopped', async () => {
         expect(await fail({ restart: true })).toMatchObject({ outcome: 'reverted' });
         expect(await fail({ digest: DIGEST_B })).toMatchObject({ outcome: 'reverted' });

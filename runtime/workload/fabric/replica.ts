@@ -71,10 +71,12 @@ export class Replica {
         names.map(({ name }) => name),
       );
     }
+    // `INSERT OR IGNORE` would fail here, because an upsert overrides its triggers' conflict policy.
     for (const table of [...DESIRED, 'slots'] as const)
       for (const event of ['INSERT', 'UPDATE', 'DELETE'] as const)
         db.run(`CREATE TEMP TRIGGER note${event}${table} AFTER ${event} ON main.${table} BEGIN
-          INSERT OR IGNORE INTO changed VALUES (${keySql(table, event === 'DELETE' ? 'OLD.' : 'NEW.')}); END`);
+          INSERT INTO changed VALUES (${keySql(table, event === 'DELETE' ? 'OLD.' : 'NEW.')})
+            ON CONFLICT DO NOTHING; END`);
   }
 
   /** Returns the result and changes of `work` without committing them. */
