@@ -241,7 +241,8 @@ export class Supervisor {
     this.#runSequence('start', children.concat(restored), () => {
       this.#setStatus('running');
       this.#owner.ready();
-      this.#runPending();
+      // The parent may have begun to stop this supervisor, and that sequence must not be cleared.
+      if (!this.isEnding) this.#runPending();
     });
   }
 
