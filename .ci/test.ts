@@ -110,10 +110,18 @@ if (suite === 'proof nightly') process.env['MESH_SOAK'] = '1';
 // Vitest would otherwise store its API token in the home directory.
 if (!isProof) process.env['XDG_DATA_HOME'] = join(ROOT, 'node_modules/.cache/data');
 
+/** Adds the user's arguments to a Vitest command. Vitest rejects a second `--maxWorkers`. */
+function commandOf(line: string): string[] {
+  const command = line.split(' ');
+  if (command[0] !== 'vitest') return command;
+
+  const setsWorkers = (word: string) => /^--max-?workers/i.test(word);
+  const isOverridden = (word: string) => setsWorkers(word) && vitestArgs.some(setsWorkers);
+  return [...command.filter((word) => !isOverridden(word)), ...vitestArgs];
+}
+
 const run = isProof ? runStepWithRetry : runStep;
-const steps = Object.entries(SUITES[suite] ?? {}).map(([name, line]) =>
-  run(name, [...line.split(' '), ...(line.startsWith('vitest ') ? vitestArgs : [])]),
-);
+const steps = Object.entries(SUITES[suite] ?? {}).map(([name, line]) => run(name, commandOf(line)));
 const results = (await Promise.all(steps)).flatMap((step) => step.results);
 
 if (process.env['MESH_SAVE_DURATIONS'] === '1')
