@@ -13,7 +13,7 @@ import type { AnyActorRef, EventObject } from 'xstate';
 import type { Clock, TimerId } from '../machines/kernel/clock.ts';
 import type { Random } from '../machines/kernel/random.ts';
 import { backoffDelayMs } from './backoff.ts';
-import { Child, type PastChildren } from './child.ts';
+import { Child, type Failures, type PastChildren } from './child.ts';
 import {
   BACKOFF_DEFAULT,
   INTENSITY_DEFAULT,
@@ -238,7 +238,10 @@ export class Supervisor {
     this.#announceSharedLogic(specs);
     const children = specs.map((spec) => this.add(spec));
     const restored = this.scope.policy?.restore(this) ?? [];
-    this.#runSequence('start', children.concat(restored), () => {
+    const toStart = children.concat(restored);
+    // As in a group restart, events wait for a child whose turn has not come.
+    if (this.incarnation > 1) for (const child of toStart) child.setStatus('restarting');
+    this.#runSequence('start', toStart, () => {
       this.#setStatus('running');
       this.#owner.ready();
       // The parent may have begun to stop this supervisor, and that sequence must not be cleared.
@@ -305,11 +308,18 @@ export class Supervisor {
     if (this.isEnding || child.waiters) child.abortStart(cause);
     else if (this.status === 'starting') {
       child.setStatus('stopped');
+      this.#passBackoffUp(child);
       this.shutdown({ type: 'error', cause: startFailed(this.path, path, cause) });
     } else {
       this.#sequence = undefined;
       this.#restart(child, { type: 'error', cause });
     }
+  }
+
+  /** Starting this supervisor again retries the child, so the child's backoff must apply to that start. */
+  #passBackoffUp(child: Child): void {
+    const backoff = takeBackoff(child);
+    if (backoff && this.asChild) failuresOf(this.asChild).inheritedBackoff = backoff;
   }
 
   reportStartError(child: Child, cause: unknown): void {
@@ -407,9 +417,9 @@ export class Supervisor {
 
   #backoffMs(child: Child): number {
     const { clock, random } = this.scope;
-    const backoff = isSupervisorSpec(child.spec) ? undefined : child.spec.backoff;
+    const backoff = takeBackoff(child);
     if (!backoff) return 0;
-    const failures = (child.failures ??= { count: 0, readyAtMs: Infinity });
+    const failures = failuresOf(child);
     const { resetAfterMs = BACKOFF_DEFAULT.resetAfterMs } = backoff;
     if (clock.monotonicNow() - failures.readyAtMs >= resetAfterMs) failures.count = 0;
     failures.readyAtMs = Infinity;
@@ -721,6 +731,17 @@ export function isRestarted(restart: RestartType, reason: ExitReason): boolean {
 
 export { backoffDelayMs };
 
+const failuresOf = (child: Child): Failures =>
+  (child.failures ??= { count: 0, readyAtMs: Infinity });
+
+/** Returns a worker's backoff. A supervisor inherits one for a single restart, from the child that failed its start. */
+function takeBackoff({ spec, failures }: Child): ChildSpec['backoff'] {
+  if (!isSupervisorSpec(spec)) return spec.backoff;
+  const backoff = failures?.inheritedBackoff;
+  if (failures) failures.inheritedBackoff = undefined;
+  return backoff;
+}
+
 /**
  * Counts restarts in a sliding window, like OTP's `supervisor:add_restart/1`. It uses a ring buffer
  * of `intensity` timestamps, so the cost is constant for any number of children. OTP counts whole
@@ -788,7 +809,12 @@ const endedBeforeReady = (path: string, { type }: ExitReason): Error =>
   supervisorError(
     'MESH_ERR_SUPERVISOR_ENDED_BEFORE_READY',
     `${path} exited with reason ${type} before it was ready.`,
-    { details: { path, reason: type } },
+    {
+      ...(type !== 'normal' && {
+        hint: 'Check the earlier log entries for what stopped or killed it during its start.',
+      }),
+      details: { path, reason: type },
+    },
   );
 
 const startFailed = (path: string, child: string, cause: unknown): Error =>
