@@ -31,6 +31,10 @@ export interface Policy {
   startsInBackground(child: Child): boolean;
   /** Called before each start. It may create the incarnation itself. */
   launch(child: Child): Cell | undefined;
+  /** Whether the new incarnation is ready at once, although `ready` has returned false. */
+  skipsReady(child: Child, cell: Cell): boolean;
+  /** Whether the child counts as ready after `startTimeoutMs`, instead of failing. */
+  toleratesStartTimeout(child: Child, cell: Cell): boolean;
   /** Returns true if it has handled the failure. */
   startFailed(child: Child, reason: ExitReason, cause: unknown): boolean;
   beforeStop(child: Child, cell: Cell): StopTiming;

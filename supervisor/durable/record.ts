@@ -3,6 +3,7 @@
  * field encode values that JSON lacks. The journal checks that the bytes are intact and converts
  * format 2 (see `parts.ts`) to format 1, and this module interprets the result.
  */
+import type { StateValue } from 'xstate';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { journalError } from './errors.ts';
 import type { Journal } from './journal.ts';
@@ -54,6 +55,8 @@ export interface DurableRecord {
   readonly beforeRepair?: unknown;
   /** Set if the steps that led to this record are in the event log. */
   readonly hasEventLog?: true | undefined;
+  /** The machine's state when it last satisfied its `ready` predicate. */
+  readonly readyIn?: StateValue | undefined;
   /** The latest steps, oldest first, if `resume.history` is set. */
   readonly history?: readonly SavedStep[] | undefined;
 }

@@ -86,7 +86,7 @@ export const RESUME_CHILDREN: Addressed = { type: 'xstate.mesh.resume', [CHILD]:
 /** Whether a restored machine has had `mesh.resume`, until its parent forwards that event. */
 const resumed = new WeakMap<Cell, boolean>();
 
-const descendantsOf = ({ owned, host }: Cell): Cell[] =>
+export const descendantsOf = ({ owned, host }: Cell): Cell[] =>
   Array.from(owned ?? [], (actor) => cellOf(host, internals(actor))).flatMap((cell) => [
     cell,
     ...descendantsOf(cell),
