@@ -448,6 +448,11 @@ export class Recorder {
     } else if (type === 'backoff')
       write('timer', `attempt ${report.attempt}`, { dueAtMs: atMs + report.delayMs });
     else if ('cause' in report) write('lost', reasonOf(report.cause));
+
+    // A supervisor takes no steps, so only this report shows that its start has ended.
+    const hasStarted = type === 'start' || type === 'restart';
+    if (hasStarted && actor?.kind === 'supervisor' && !actor.hasExited)
+      actor.snapshot = this.#trees.snapshotOf(path) ?? actor.snapshot;
     if (actor) this.#table.changed(actor);
   }
 }

@@ -94,3 +94,27 @@ describe("a supervisor's details", () => {
     expect(details().exits[0].reason).toContain('leak 60');
   });
 });
+
+it('shows a restarted supervisor as running once its slow child is ready', async () => {
+  const warming = createMachine({
+    initial: 'cold',
+    states: { cold: { on: { heat: 'warm' } }, warm: {} },
+  });
+  let isFirstStart = true;
+  const ready = (snapshot) => isFirstStart || snapshot.matches('warm');
+  await using tree = await startTestTree({
+    id: 'plant',
+    children: [{ id: 'line', type: 'supervisor', children: [{ id: 'a', logic: warming, ready }] }],
+  });
+  const recorder = new Recorder(tree);
+  const state = () => recorder.all().actors.find(({ path }) => path === 'plant/line').state;
+  await tree.settle();
+
+  isFirstStart = false;
+  void tree.kill('plant/line');
+  await tree.settle();
+  expect(state()).toBe('starting');
+  tree.send('plant/line/a', { type: 'heat' });
+  await tree.settle();
+  expect(state()).toBe('running');
+});
