@@ -40,6 +40,13 @@ describe('a durable child that is restored in a state that `ready` rejects', () 
     expect(world.tree.snapshotOf('root/a')).toMatchObject({ value: 'busy' });
   });
 
+  it('is ready at once if its timer is due after the start timeout', async () => {
+    await using world = await restoreBusy({ after: { 5_000: 'up' } });
+    expect(world.children()).toEqual(['a:1', 'b:1']);
+    await world.clock.advance(5_000);
+    expect(world.tree.snapshotOf('root/a')).toMatchObject({ value: 'up' });
+  });
+
   it('holds up its siblings while it works its way back to that state', async () => {
     await using world = await restoreBusy({ after: { 500: 'up' } });
     expect(world.children()).toEqual(['a:starting', 'b:stopped']);
@@ -74,6 +81,98 @@ describe('a durable child that is restored in a state that `ready` rejects', () 
       expect(await outcome).toBe('MESH_ERR_SUPERVISOR_START_FAILED');
       journal = afterCrash(journal);
     }
+  });
+});
+
+describe('a durable child whose record does not name a current state as ready', () => {
+  const machine = (config) => createMachine({ id: 'dock', initial: 'booting', ...config });
+  const booting = { on: { boot: 'up', fail: 'failed' } };
+  const FLAT = { states: { booting, failed: {}, up: { on: { run: 'busy' } }, busy: {} } };
+  const NESTED = {
+    states: {
+      booting,
+      failed: {},
+      up: { initial: 'idle', states: { idle: {}, warm: {} }, on: { run: 'busy.second' } },
+      busy: { initial: 'first', states: { first: {}, second: {} } },
+    },
+  };
+  const PARALLEL = {
+    type: 'parallel',
+    initial: undefined,
+    states: {
+      main: { initial: 'booting', ...FLAT },
+      lamp: { initial: 'off', states: { off: { on: { light: 'on' } }, on: {} } },
+    },
+  };
+  const HISTORY = {
+    states: {
+      booting: { on: { boot: 'up', fail: 'repair.last' } },
+      up: {},
+      repair: {
+        initial: 'first',
+        states: { first: {}, second: {}, last: { type: 'history', target: 'second' } },
+      },
+    },
+  };
+  const ALWAYS = { states: { ...FLAT.states, failed: { always: 'busy' } } };
+  const isMainUp = (snapshot) => snapshot.matches({ main: 'up' });
+
+  /** Runs the first child spec through the events, and begins to restore it with the second. */
+  async function restore(before, events, after) {
+    const journal = new MemoryJournal();
+    await using first = await program(journal, [before]);
+    for (const type of events) await first.tree.sendDurably('root/a', { type });
+
+    const world = worldOn(afterCrash(journal), [after]);
+    void outcomeOf((await world.begin()).started);
+    return world;
+  }
+
+  // A child without `ready` writes the same record as 0.4.0 does.
+  it.each([
+    ['flat', 'boot run', 'a:1', FLAT, isUp],
+    ['flat', 'fail', 'a:starting', FLAT, isUp],
+    ['flat', 'boot run', 'a:starting', FLAT, () => false],
+    ['nested', 'boot run', 'a:1', NESTED, (snapshot) => snapshot.matches('up')],
+    ['parallel', 'light boot run', 'a:1', PARALLEL, isMainUp],
+    ['parallel', 'light', 'a:starting', PARALLEL, isMainUp],
+    ['history', 'fail', 'a:starting', HISTORY, isUp],
+    ['eventless', 'fail', 'a:starting', ALWAYS, isUp],
+    ['root transition', 'run', 'a:starting', { ...FLAT, on: { run: '.busy' } }, isUp],
+  ])('follows the %s chart: "%s" gives %s', async (_, events, expected, config, ready) => {
+    const before = durable(machine(config), 'snapshot');
+    await using world = await restore(before, events.split(' '), { ...before, ...WAITS, ready });
+    expect(world.children()).toEqual([expected]);
+  });
+
+  it('still waits in a state that has become unreachable, if `ready` accepts no state', async () => {
+    const cutOff = machine({ states: { ...FLAT.states, up: {} } });
+    const after = durable(cutOff, 'snapshot', { ...WAITS, ready: () => false });
+    await using world = await restore(durable(machine(FLAT), 'snapshot'), ['boot', 'run'], after);
+    expect(world.children()).toEqual(['a:starting']);
+  });
+
+  it('follows a declared rename, even if the chart has a way around the ready state', async () => {
+    const dock = (name, meta) => {
+      const states = { booting: { always: name }, [name]: {}, closed: {} };
+      const logic = machine({ meta, states, on: { close: '.closed' } });
+      return durable(logic, 'snapshot', { ready: (snapshot) => snapshot.matches(name) });
+    };
+    const renamed = dock('idle', { renamed: { states: { up: 'idle' } } });
+    await using world = await restore(dock('up'), ['close'], renamed);
+    expect(world.children()).toEqual(['a:1']);
+  });
+
+  it('names the restore as a possible cause if the start times out', async () => {
+    const journal = new MemoryJournal();
+    const before = durable(machine(FLAT), 'snapshot');
+    await using first = await program(journal, [before]);
+    await first.tree.sendDurably('root/a', { type: 'fail' });
+
+    await using world = worldOn(afterCrash(journal), [{ ...before, ...WAITS }]);
+    const failure = (await world.begin()).started.catch((error) => error);
+    await world.clock.advance(1_000);
+    expect((await failure).cause.hint).toContain('let `ready` accept it');
   });
 });
 

@@ -95,6 +95,38 @@ export const waitsIn = (node: StateNode): Wait[] => [
 export const isBelow = ({ parent }: StateNode, above: StateNode | undefined): boolean =>
   parent !== undefined && (parent === above || isBelow(parent, above));
 
+/**
+ * Whether the machine can reach `value` only by way of a state that `isGate` accepts. Every guard
+ * is assumed to pass, so that a doubtful case returns false.
+ */
+export function comesAfter(
+  machine: AnyStateMachine,
+  value: StateValue,
+  isGate: (value: StateValue) => boolean,
+): boolean {
+  const leavesEntered = (target: StateNode): StateNode[] =>
+    (target.type === 'history'
+      ? nodesOf(machine).filter((node) => isBelow(node, target.parent))
+      : configurationOf(machine, [target]).nodes
+    ).filter(({ type }) => type === 'atomic' || type === 'final');
+
+  const reached = new Set(leavesEntered(machine.root));
+  let hasGate = false;
+  for (const leaf of reached) {
+    if (isGate(configurationOf(machine, [leaf]).value)) hasGate = true;
+    else for (const next of targetsFrom(leaf).flatMap(leavesEntered)) reached.add(next);
+  }
+
+  const paths = new Set(Array.from(reached, ({ path }) => path.join('.')));
+  return hasGate && leavesOf(value).some((path) => !paths.has(path));
+}
+
+/** The targets of the transitions of a state and its ancestors. */
+const targetsFrom = ({ transitions, always = [], parent }: StateNode): StateNode[] => [
+  ...[...transitions.values(), always].flat().flatMap(({ target }) => target ?? []),
+  ...(parent ? targetsFrom(parent) : []),
+];
+
 /** Whether the wait always ends by leaving its state, so that it cannot have ended for an actor in that state. */
 export function leavesState({ id, node, invocation }: Wait): boolean {
   const on = (type: string) => node.transitions.get(type) ?? [];

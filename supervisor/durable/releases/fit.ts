@@ -17,7 +17,6 @@ import {
   leavesState,
   localName,
   logicOf,
-  nodeAt,
   nodeWithId,
   nodesOf,
   waitsIn,
@@ -35,7 +34,7 @@ import {
   type Origin,
 } from './new-fields.ts';
 import { releaseOf } from './release.ts';
-import { entryOf, renamedOf, type Renamed } from './renamed.ts';
+import { entryOf, nodeAtStoredPath, renamedOf, type Renamed } from './renamed.ts';
 import { isMachine } from '../../xstate/shape.ts';
 
 /**
@@ -265,13 +264,8 @@ class MachineFit {
     return entryOf(this.#renamed.actors, src) ?? src;
   }
 
-  /** The longest matching entry applies, so renaming a parent also moves its substates. */
   #nodeAt(path: string): StateNode | undefined {
-    for (const old of withAncestors(path)) {
-      const now = entryOf(this.#renamed.states, old);
-      if (now !== undefined) return nodeAt(this.#machine, now + path.slice(old.length));
-    }
-    return nodeAt(this.#machine, path);
+    return nodeAtStoredPath(this.#machine, path);
   }
 
   #nodeWithId(id: string): StateNode | undefined {

@@ -15,6 +15,8 @@ import {
   nodeAt,
   nodesOf,
   waitsIn,
+  withAncestors,
+  type StateNode,
 } from './chart.ts';
 
 /**
@@ -44,6 +46,15 @@ export const entryOf = <Name>(
   table: Readonly<Record<string, Name>> | undefined,
   old: string,
 ): Name | undefined => (table && Object.hasOwn(table, old) ? table[old] : undefined);
+
+/** The longest matching entry applies, so renaming a parent also moves its substates. */
+export function nodeAtStoredPath(machine: AnyStateMachine, path: string): StateNode | undefined {
+  for (const old of withAncestors(path)) {
+    const now = entryOf(renamedOf(machine)?.states, old);
+    if (now !== undefined) return nodeAt(machine, now + path.slice(old.length));
+  }
+  return nodeAt(machine, path);
+}
 
 const checked = new WeakSet<object>();
 
