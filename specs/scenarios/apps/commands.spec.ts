@@ -174,6 +174,8 @@ describe('a TCP service', () => {
       (await world.run('exec', 'shop', '--', 'printenv', 'MESH_SERVICE_MY_KV')).stdout.trim(),
     ).toBe(address);
     expect((await world.run('status', 'my-kv')).stdout).toContain(`address: ${address}`);
+    const { stdout } = await world.run('status', 'my-kv', '--json');
+    expect(JSON.parse(stdout)).toMatchObject({ serviceAddress: address });
   });
 });
 
