@@ -25,7 +25,7 @@ import type {
 } from './deploy/coordinator/set-manifest.ts';
 import type { CoordinatorReport, VerifyCoordinatorOptions } from './deploy/coordinator/verify.ts';
 import { forScript } from './script-hints.ts';
-import { withSafeProgress } from './system/process-logger.ts';
+import { fromScript } from './script-options.ts';
 
 export type { MeshManifest } from '../machines/coordinator/mesh-manifest.schema.ts';
 export type { AllowedSpore, AllowSporeOptions } from './deploy/coordinator/amend.ts';
@@ -64,7 +64,7 @@ export const initCoordinator = async (
   options: InitCoordinatorOptions,
 ): Promise<CoordinatorFolder> =>
   (await import('./deploy/coordinator/init.ts'))
-    .initCoordinator(withSafeProgress(options))
+    .initCoordinator(fromScript('initCoordinator', options))
     .catch(forScript);
 
 /**
@@ -76,7 +76,9 @@ export const initCoordinator = async (
 export const readCoordinatorOptions = async (
   options: CoordinatorFolderOptions,
 ): Promise<CoordinatorOptions> =>
-  (await import('./deploy/coordinator/init.ts')).readCoordinatorOptions(options).catch(forScript);
+  (await import('./deploy/coordinator/init.ts'))
+    .readCoordinatorOptions(fromScript('readCoordinatorOptions', options))
+    .catch(forScript);
 
 /**
  * Attests a Coordinator and sets its manifest, like `mesh coordinator set-manifest`. Saves the seed shares, the CA
@@ -92,7 +94,7 @@ export const readCoordinatorOptions = async (
  */
 export const setManifest = async (options: SetManifestOptions): Promise<SetManifestResult> =>
   (await import('./deploy/coordinator/set-manifest.ts'))
-    .setManifest(withSafeProgress(options))
+    .setManifest(fromScript('setManifest', options))
     .catch(forScript);
 
 /**
@@ -103,7 +105,7 @@ export const setManifest = async (options: SetManifestOptions): Promise<SetManif
  */
 export const getManifest = async (options: CoordinatorTarget): Promise<ActiveManifest> =>
   (await import('./deploy/coordinator/set-manifest.ts'))
-    .getManifest(withSafeProgress(options))
+    .getManifest(fromScript('getManifest', options))
     .catch(forScript);
 
 /**
@@ -114,7 +116,7 @@ export const getManifest = async (options: CoordinatorTarget): Promise<ActiveMan
  */
 export const allowSpore = async (options: AllowSporeOptions): Promise<AllowedSpore> =>
   (await import('./deploy/coordinator/amend.ts'))
-    .allowSpore(withSafeProgress(options))
+    .allowSpore(fromScript('allowSpore', options))
     .catch(forScript);
 
 /**
@@ -127,7 +129,7 @@ export const verifyCoordinator = async (
   options: VerifyCoordinatorOptions,
 ): Promise<CoordinatorReport> =>
   (await import('./deploy/coordinator/verify.ts'))
-    .verifyCoordinator(withSafeProgress(options))
+    .verifyCoordinator(fromScript('verifyCoordinator', options))
     .catch(forScript);
 
 /**
@@ -143,7 +145,7 @@ export const verifyCoordinator = async (
  */
 export const newMeshCert = async (options: NewMeshCertOptions): Promise<MeshCert> =>
   (await import('./deploy/coordinator/new-mesh-cert.ts'))
-    .newMeshCert(withSafeProgress(options))
+    .newMeshCert(fromScript('newMeshCert', options))
     .catch(forScript);
 
 /**
@@ -157,7 +159,7 @@ export const waitForCoordinator = async (
   options?: WaitForCoordinatorOptions,
 ): Promise<CoordinatorView> =>
   (await import('./deploy/coordinator/recover.ts'))
-    .waitForCoordinator(coordinator, withSafeProgress(options))
+    .waitForCoordinator(coordinator, fromScript('waitForCoordinator', options))
     .catch(forScript);
 
 /**
@@ -171,5 +173,5 @@ export const recoverCoordinator = async (
   options: RecoverCoordinatorOptions,
 ): Promise<RecoveredCoordinator> =>
   (await import('./deploy/coordinator/recover.ts'))
-    .recoverCoordinator(withSafeProgress(options))
+    .recoverCoordinator(fromScript('recoverCoordinator', options))
     .catch(forScript);

@@ -12,7 +12,7 @@ import type {
 import type { PeerView } from './gossip/message-view.ts';
 import type { RunningPeer, SyncStep } from './gossip/peer/peer-control.ts';
 import { forScript, withScriptHints } from './script-hints.ts';
-import { withSafeProgress } from './system/process-logger.ts';
+import { fromScript, withCheckedMethods } from './script-options.ts';
 
 export type {
   InvitedPeer,
@@ -28,7 +28,9 @@ export type {
  * Rejects with MESH_ERR_PEER_NOT_RUNNING.
  */
 export const connectPeer = async (options: HomeOptions): Promise<RunningPeer> =>
-  (await import('./deploy/peers.ts')).connectPeer(options).then(withScriptHints, forScript);
+  (await import('./deploy/peers.ts'))
+    .connectPeer(fromScript('connectPeer', options))
+    .then((peer) => withCheckedMethods('peer', withScriptHints(peer)), forScript);
 
 /**
  * Creates an invitation to become a contact of `peer`, like `mesh peer invite`. Send it to the guest privately.
@@ -43,7 +45,9 @@ export const invitePeer = async (
   peer: RunningPeer,
   options: InvitePeerOptions,
 ): Promise<InvitedPeer> =>
-  (await import('./deploy/peers.ts')).invitePeer(peer, options).catch(forScript);
+  (await import('./deploy/peers.ts'))
+    .invitePeer(peer, fromScript('invitePeer', options))
+    .catch(forScript);
 
 /**
  * Accepts an invitation, like `mesh peer join`. Resolves to the new contact once the inviting peer has confirmed.
@@ -52,7 +56,9 @@ export const invitePeer = async (
  * and if no confirmation arrives in time.
  */
 export const joinPeer = async (peer: RunningPeer, options: JoinPeerOptions): Promise<PeerView> =>
-  (await import('./deploy/peers.ts')).joinPeer(peer, withSafeProgress(options)).catch(forScript);
+  (await import('./deploy/peers.ts'))
+    .joinPeer(peer, fromScript('joinPeer', options))
+    .catch(forScript);
 
 /**
  * Fetches missed public messages from the contacts with the four-step handshake, and resolves to the last step of
@@ -65,4 +71,6 @@ export const joinPeer = async (peer: RunningPeer, options: JoinPeerOptions): Pro
  * const { received, peers } = await syncPeer(bob, { peer: 'alice' });
  */
 export const syncPeer = async (peer: RunningPeer, options?: SyncPeerOptions): Promise<SyncStep> =>
-  (await import('./deploy/peers.ts')).syncPeer(peer, withSafeProgress(options)).catch(forScript);
+  (await import('./deploy/peers.ts'))
+    .syncPeer(peer, fromScript('syncPeer', options))
+    .catch(forScript);

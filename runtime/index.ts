@@ -34,10 +34,10 @@ import type { DeploymentProgress } from './mesh/control/mesh-control.ts';
 import type { OpenInspector } from './mesh/inspection.ts';
 import type { Mesh } from './mesh/mesh.ts';
 import { forScript, withScriptHints } from './script-hints.ts';
+import { fromScript, withCheckedMethods } from './script-options.ts';
 import { inspected, type InspectOption, type WithInspector } from './start-inspected.ts';
 import type { Inspected } from './library/start-tree.ts';
 import { systemClock } from './system/clock.system.ts';
-import { withSafeLogger, withSafeProgress } from './system/process-logger.ts';
 import './dashboard/register.ts';
 
 export * from './actors.ts';
@@ -119,7 +119,7 @@ export function startMesh(
 ): Promise<Mesh & Partial<Inspected>>;
 export function startMesh(options: MeshOptions & InspectOption): Promise<Mesh & Partial<Inspected>>;
 export async function startMesh(given: StartMeshOptions & InspectOption): Promise<Mesh> {
-  const { coordinator, ...rest } = withSafeLogger(given, 'the mesh');
+  const { coordinator, ...rest } = fromScript('startMesh', given, 'the mesh');
   const link =
     coordinator && (await import('./coordinator/client/coordinator-link.ts')).linkTo(coordinator);
   const options = { ...rest, ...(link && { coordinator: link }) };
@@ -128,7 +128,20 @@ export async function startMesh(given: StartMeshOptions & InspectOption): Promis
   const mesh = await module
     .startMesh(options, (own) => (open = own))
     .then(withScriptHints, forScript);
-  return inspected(mesh, options, open);
+  return inspected(withCheckedParts(mesh, options), options, open);
+}
+
+function withCheckedParts(mesh: Mesh, { logger }: Pick<MeshOptions, 'logger'>): Mesh {
+  const peerOf = Object.getOwnPropertyDescriptor(mesh, 'peer')?.get?.bind(
+    mesh,
+  ) as () => Mesh['peer'];
+  // The peer can start after the mesh.
+  const get = (): Mesh['peer'] => {
+    const peer = peerOf();
+    return peer && withCheckedMethods('peer', peer, logger);
+  };
+  withCheckedMethods('pool', mesh.pool, logger);
+  return Object.defineProperty(withCheckedMethods('mesh', mesh, logger), 'peer', { get });
 }
 
 /**
@@ -141,9 +154,9 @@ export async function startMesh(given: StartMeshOptions & InspectOption): Promis
  */
 export async function connectMesh(options: { readonly home: string }): Promise<DeployTarget> {
   const { connectControl } = await import('./mesh/control/client.ts');
-  const mesh = withScriptHints(connectControl(resolve(options.home)));
+  const mesh = withScriptHints(connectControl(resolve(fromScript('connectMesh', options).home)));
   await mesh.info();
-  return mesh;
+  return withCheckedMethods('mesh', mesh);
 }
 
 /**
@@ -163,7 +176,7 @@ export const deployFolder = async (
   options: DeployFolderOptions,
 ): Promise<DeploymentProgress> =>
   (await import('./deploy/deploy-folder.ts'))
-    .deployFolder(mesh, withSafeProgress(options))
+    .deployFolder(mesh, fromScript('deployFolder', options))
     .catch(forScript);
 
 /**
@@ -182,7 +195,7 @@ export const applyProject = async (
   options?: ApplyProjectOptions,
 ): Promise<ApplyProjectResult> =>
   (await import('./deploy/apply.ts'))
-    .applyProject(mesh, withSafeProgress(options))
+    .applyProject(mesh, fromScript('applyProject', options))
     .catch(forScript);
 
 /**
@@ -202,13 +215,13 @@ export const applyProject = async (
 export function startPeer(options: PeerOptions & WithInspector): Promise<Peer & Inspected>;
 export function startPeer(options: PeerOptions & InspectOption): Promise<Peer & Partial<Inspected>>;
 export async function startPeer(given: PeerOptions & InspectOption): Promise<Peer> {
-  const options = withSafeLogger({ ...given }, 'the peer');
+  const options = fromScript('startPeer', { ...given }, 'the peer');
   const [peer, { createFeed }] = await Promise.all([
     import('./gossip/peer/start-peer.ts'),
     import('./dashboard/feed/feed.ts'),
   ]);
-  const starting = peer.startPeer({ createFeed, ...options });
-  return inspected(await starting.then(withScriptHints, forScript), options);
+  const started = await peer.startPeer({ createFeed, ...options }).then(withScriptHints, forScript);
+  return inspected(withCheckedMethods('peer', started, options.logger), options);
 }
 
 /**
@@ -227,7 +240,7 @@ export function startRelay(
   options: RelayOptions & InspectOption,
 ): Promise<Relay & Partial<Inspected>>;
 export async function startRelay(given: RelayOptions & InspectOption): Promise<Relay> {
-  const options = withSafeLogger(given, 'the relay');
+  const options = fromScript('startRelay', given, 'the relay');
   const module = await import('./gossip/relay/relay.ts');
   return inspected(await module.startRelay(options).catch(forScript), options);
 }
@@ -257,7 +270,7 @@ export function startCoordinator(
 export async function startCoordinator(
   given: CoordinatorOptions & InspectOption,
 ): Promise<Coordinator> {
-  const options = withSafeLogger(given, 'the Coordinator');
+  const options = fromScript('startCoordinator', given, 'the Coordinator');
   const module = await import('./coordinator/start-coordinator.ts');
   return inspected(await module.startCoordinator(options).catch(forScript), options);
 }
@@ -283,7 +296,7 @@ export function openCoordinator(
 export async function openCoordinator(
   given: OpenCoordinatorOptions & InspectOption,
 ): Promise<OpenedCoordinator> {
-  const options = withSafeLogger(withSafeProgress(given), 'the Coordinator');
+  const options = fromScript('openCoordinator', given, 'the Coordinator');
   const module = await import('./deploy/coordinator/open.ts');
   return inspected(await module.openCoordinator(options).catch(forScript), options);
 }
@@ -300,7 +313,7 @@ export const attestedConnect = async (
 ): Promise<AttestedConnection> =>
   (await import('./coordinator/attested-tls/connect.ts')).attestedConnect({
     clock: systemClock,
-    ...options,
+    ...fromScript('attestedConnect', options),
   });
 
 /**
@@ -310,7 +323,10 @@ export const attestedConnect = async (
 export const connectMeshApi = async (
   options: WithoutClock<AttestedConnectOptions>,
 ): Promise<MeshApiClient> =>
-  (await import('./coordinator/rpc/client.ts')).connectMeshApi({ clock: systemClock, ...options });
+  (await import('./coordinator/rpc/client.ts')).connectMeshApi({
+    clock: systemClock,
+    ...fromScript('connectMeshApi', options),
+  });
 
 /**
  * Connects to a Coordinator's UserAPI without attestation. Owners and auditors use this API to set
@@ -321,7 +337,10 @@ export const connectMeshApi = async (
 export const connectUserApi = async (
   options: WithoutClock<UserApiConnectOptions>,
 ): Promise<UserApiClient> =>
-  (await import('./coordinator/rpc/client.ts')).connectUserApi({ clock: systemClock, ...options });
+  (await import('./coordinator/rpc/client.ts')).connectUserApi({
+    clock: systemClock,
+    ...fromScript('connectUserApi', options),
+  });
 
 /**
  * Creates an issuer of software (`process`) attestation evidence, signed with the node key in
@@ -331,6 +350,7 @@ export const createProcessIssuer = async (
   keyFile: string,
   facts: ProcessFacts,
 ): Promise<Issuer> => {
+  fromScript('createProcessIssuer', facts);
   const { readKey } = await import('./workload/spore/keys.fs.ts');
   const { createProcessIssuer: create } = await import('./coordinator/attest/process-evidence.ts');
   return create(readKey(keyFile), facts, systemClock);
@@ -341,9 +361,12 @@ export const createProcessIssuer = async (
  * mesh manifest.
  */
 export const createValidator = async (references: ReferenceValues): Promise<Validator> =>
-  (await import('./coordinator/attest/validator.ts')).createValidator(references, {
-    clock: systemClock,
-  });
+  (await import('./coordinator/attest/validator.ts')).createValidator(
+    fromScript('createValidator', references),
+    {
+      clock: systemClock,
+    },
+  );
 
 /**
  * Creates a TLS identity for attested connections: a key and a self-signed certificate that carries

@@ -22,7 +22,7 @@ import type {
 } from './deploy/spores.ts';
 import type { DeploymentProgress } from './mesh/control/mesh-control.ts';
 import { forScript } from './script-hints.ts';
-import { withSafeProgress } from './system/process-logger.ts';
+import { fromScript } from './script-options.ts';
 import type { PackedSpore } from './workload/spore/pack.ts';
 
 export type { SporeCheck, SporeReport, StoredSpore } from '../actors/workload/ports/spore.ts';
@@ -55,7 +55,9 @@ export type { PackedSpore } from './workload/spore/pack.ts';
  * const { keyPath, publicKeyPath } = await generateKey({ name: 'ci' });
  */
 export const generateKey = async (options: GenerateKeyOptions): Promise<SigningKey> =>
-  (await import('./deploy/keys.ts')).generateKey(options).catch(forScript);
+  (await import('./deploy/keys.ts'))
+    .generateKey(fromScript('generateKey', options))
+    .catch(forScript);
 
 /**
  * Trusts the spores that a key signs, like `mesh trust add`. Idempotent. A running mesh sees the change
@@ -68,13 +70,15 @@ export const generateKey = async (options: GenerateKeyOptions): Promise<SigningK
  * await trustKey({ home: '.mesh', publicKey: 'ci.pub', app: 'shop' });
  */
 export const trustKey = async (options: TrustKeyOptions): Promise<TrustEntry> =>
-  (await import('./deploy/keys.ts')).trustKey(options).catch(forScript);
+  (await import('./deploy/keys.ts')).trustKey(fromScript('trustKey', options)).catch(forScript);
 
 /**
  * Lists the trusted keys in the order they were added, like `mesh trust ls`.
  */
 export const listTrustedKeys = async (options: HomeOptions): Promise<readonly TrustEntry[]> =>
-  (await import('./deploy/keys.ts')).listTrustedKeys(options).catch(forScript);
+  (await import('./deploy/keys.ts'))
+    .listTrustedKeys(fromScript('listTrustedKeys', options))
+    .catch(forScript);
 
 /**
  * Stops trusting a key, like `mesh trust rm`, and resolves to the removed entries. Instances that the key signed
@@ -83,7 +87,7 @@ export const listTrustedKeys = async (options: HomeOptions): Promise<readonly Tr
  * Rejects with MESH_ERR_TRUST_UNKNOWN if no such key is trusted.
  */
 export const untrustKey = async (options: UntrustKeyOptions): Promise<readonly TrustEntry[]> =>
-  (await import('./deploy/keys.ts')).untrustKey(options).catch(forScript);
+  (await import('./deploy/keys.ts')).untrustKey(fromScript('untrustKey', options)).catch(forScript);
 
 /**
  * Packs and signs a folder, script or program as a spore, like `mesh build`. The file is written atomically.
@@ -95,7 +99,7 @@ export const untrustKey = async (options: UntrustKeyOptions): Promise<readonly T
  * const { path, digest } = await packSpore({ source: './shop', key: 'ci.key' });
  */
 export const packSpore = async (options: PackSporeOptions): Promise<PackedSpore> =>
-  (await import('./deploy/spores.ts')).packSpore(withSafeProgress(options)).catch(forScript);
+  (await import('./deploy/spores.ts')).packSpore(fromScript('packSpore', options)).catch(forScript);
 
 /**
  * Checks a spore's format, digest, signature, trust and policy, like `mesh verify`. A spore that fails a check
@@ -107,7 +111,9 @@ export const packSpore = async (options: PackSporeOptions): Promise<PackedSpore>
  * const { ok, checks } = await verifySpore({ home: '.mesh', file: 'shop-1.0.0.spore' });
  */
 export const verifySpore = async (options: VerifySporeOptions): Promise<SporeReport> =>
-  (await import('./deploy/spores.ts')).verifySpore(withSafeProgress(options)).catch(forScript);
+  (await import('./deploy/spores.ts'))
+    .verifySpore(fromScript('verifySpore', options))
+    .catch(forScript);
 
 /**
  * Verifies a spore and extracts it into a new folder, as an agent does before it starts an instance. `path` in the
@@ -117,7 +123,9 @@ export const verifySpore = async (options: VerifySporeOptions): Promise<SporeRep
  * and with MESH_ERR_CLI_OUTPUT if `to` exists.
  */
 export const extractSpore = async (options: ExtractSporeOptions): Promise<LocatedSpore> =>
-  (await import('./deploy/spores.ts')).extractSpore(withSafeProgress(options)).catch(forScript);
+  (await import('./deploy/spores.ts'))
+    .extractSpore(fromScript('extractSpore', options))
+    .catch(forScript);
 
 /**
  * Verifies a spore and stores it in the repo under its digest, like `mesh publish`. Idempotent.
@@ -130,13 +138,17 @@ export const extractSpore = async (options: ExtractSporeOptions): Promise<Locate
 export const publishSpore = async (
   options: SporeFileOptions,
 ): Promise<{ readonly digest: string }> =>
-  (await import('./deploy/spores.ts')).publishSpore(withSafeProgress(options)).catch(forScript);
+  (await import('./deploy/spores.ts'))
+    .publishSpore(fromScript('publishSpore', options))
+    .catch(forScript);
 
 /**
  * Lists the spores in the repo, sorted by digest.
  */
 export const listSpores = async (options: HomeOptions): Promise<readonly StoredSpore[]> =>
-  (await import('./deploy/spores.ts')).listSpores(options).catch(forScript);
+  (await import('./deploy/spores.ts'))
+    .listSpores(fromScript('listSpores', options))
+    .catch(forScript);
 
 /**
  * Returns the path and manifest of a spore in the repo, after checking the file against its digest.
@@ -144,7 +156,7 @@ export const listSpores = async (options: HomeOptions): Promise<readonly StoredS
  * Rejects with MESH_ERR_REPO_UNKNOWN or MESH_ERR_REPO_CORRUPT.
  */
 export const findSpore = async (options: FindSporeOptions): Promise<LocatedSpore> =>
-  (await import('./deploy/spores.ts')).findSpore(options).catch(forScript);
+  (await import('./deploy/spores.ts')).findSpore(fromScript('findSpore', options)).catch(forScript);
 
 /**
  * Deploys a published spore, like `mesh run APP DIGEST`, and resolves when the deployment has succeeded. A new
@@ -161,5 +173,5 @@ export const deploySpore = async (
   options: DeploySporeOptions,
 ): Promise<DeploymentProgress> =>
   (await import('./deploy/deploy-spore.ts'))
-    .deploySpore(mesh, withSafeProgress(options))
+    .deploySpore(mesh, fromScript('deploySpore', options))
     .catch(forScript);

@@ -23,6 +23,7 @@ import { fixedChildren } from './former-paths.ts';
 import { ERROR_CLASSES_WANTED, areErrorClasses } from './error-classes.ts';
 import type { ResumeOptions } from './durable/resume-options.ts';
 import { assertClonable, isThreadLogic, type ThreadPlace } from './threads/thread-logic.ts';
+import { suggestionFor } from '../machines/kernel/unknown-keys.ts';
 
 /** Lists the strings of a union type. The compiler rejects a table that lacks any of them. */
 const allOf = <Union>(table: Record<Extract<Union, string>, true>): string[] => Object.keys(table);
@@ -214,7 +215,8 @@ function checkCalls(path: string, { calls, logic, placement }: ChildSpec): void 
   const names = promiseNamesIn(logic);
   const wanted = `a promise in \`setup({ actors })\` (${names.join(', ') || 'there is none'})`;
   for (const [name, policy] of Object.entries(calls)) {
-    if (!names.includes(name)) throw invalid(path, 'a name in calls', name, wanted);
+    if (!names.includes(name))
+      throw invalid(path, 'a name in calls', name, wanted + suggestionFor(name, names));
     if (policy !== undefined) checkCallPolicy(path, `calls.${name}`, policy);
   }
 }
@@ -341,7 +343,8 @@ const invalidId = (parent: string, value: unknown, wanted: string): Error =>
 
 function oneOf(path: string, field: string, value: unknown, allowed: readonly string[]): void {
   if (value === undefined || (typeof value === 'string' && allowed.includes(value))) return;
-  throw invalid(path, field, value, `one of ${allowed.join(', ')}`);
+  const suggestion = typeof value === 'string' ? suggestionFor(value, allowed) : '';
+  throw invalid(path, field, value, `one of ${allowed.join(', ')}${suggestion}`);
 }
 
 /** Accepts an integer or `Infinity`. */

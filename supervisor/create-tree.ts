@@ -1,4 +1,5 @@
 /** Combines plain supervision with its optional features: durable actors and precomputed steps. */
+import { safeLogger } from './callbacks.ts';
 import { checkNotKeyed, checkedRoot } from './check-spec.ts';
 import type { SupervisorSpec, TreeSpec } from './child-spec.ts';
 import { DurableTree } from './durable/durable-tree.ts';
@@ -9,6 +10,7 @@ import { loadPlans } from './plans/self-test.ts';
 import type { TreeOptions } from './ports.ts';
 import type { Features } from './tree.ts';
 import type { Tree } from './tree.types.ts';
+import { OPTION_FIELDS, UnknownFields } from './unknown-fields.ts';
 
 export const FEATURES: Features = { policy: new DurablePolicy(), loadPlans };
 
@@ -27,5 +29,8 @@ export function checkedTree(spec: TreeSpec): SupervisorSpec {
 export function createTree(spec: TreeSpec, options: TreeOptions): Tree {
   const root = checkedTree(spec);
   checkNotKeyed(root, root.id);
-  return new DurableTree(root, options, FEATURES);
+  const tree = new DurableTree(root, options, FEATURES);
+  const logger = options.logger && safeLogger(options.logger, root.id, () => {});
+  new UnknownFields(logger).inOptions(options, OPTION_FIELDS);
+  return tree;
 }

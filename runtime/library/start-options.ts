@@ -1,4 +1,5 @@
 /** The options of `startTree`, which its Node and browser versions share. */
+import type { FieldsOf } from '../../machines/kernel/unknown-keys.ts';
 import type { LevelLogger } from '../../supervisor/callbacks.ts';
 import type {
   AnyChildSpec,
@@ -7,7 +8,7 @@ import type {
   Logger,
   TreeOptions,
 } from '../../supervisor/index.ts';
-import { OPTION_FIELDS, type FieldsOf } from '../../supervisor/unknown-fields.ts';
+import { OPTION_FIELDS } from '../../supervisor/unknown-fields.ts';
 import type { InspectorOptions } from './inspector/inspector.types.ts';
 import type { PostgresJournal } from './storage/postgres/postgres-journal.ts';
 
@@ -29,6 +30,9 @@ export interface StartTreeOptions extends Omit<
    * - A `Journal`, which the caller must close.
    * - A `postgres://…` URL or `postgresJournal(…)`, which lets several processes share the children
    *   of `keyed` supervisors.
+   *
+   * If the option is present but `undefined` or empty, a tree with keyed actors refuses to start under
+   * `mesh`, with `checkRelease`, or with `NODE_ENV=production`. `':memory:'` stores nothing on purpose.
    */
   readonly journal?: string | Journal | PostgresJournal | undefined;
   /**
@@ -64,21 +68,23 @@ export interface StartTreeOptions extends Omit<
   readonly drop?: readonly string[];
 }
 
+export const INSPECTOR_FIELDS = {
+  port: true,
+  allowSend: true,
+  title: true,
+  flows: true,
+  follow: true,
+  allowedHosts: true,
+  pageDir: true,
+} satisfies FieldsOf<InspectorOptions>;
+
 export const START_FIELDS = {
   ...OPTION_FIELDS,
   stopOnSignals: true,
   tracing: true,
   checkRelease: true,
   drop: true,
-  inspect: {
-    port: true,
-    allowSend: true,
-    title: true,
-    flows: true,
-    follow: true,
-    allowedHosts: true,
-    pageDir: true,
-  } satisfies FieldsOf<InspectorOptions>,
+  inspect: INSPECTOR_FIELDS,
 } satisfies FieldsOf<StartTreeOptions>;
 
 export const isObserver = (

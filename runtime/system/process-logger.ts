@@ -1,6 +1,11 @@
 /** The default logger, which is also the fallback for a user's logger that fails. */
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
-import { catchingRejection, safeLogger, type LevelLogger } from '../../supervisor/callbacks.ts';
+import {
+  catchingRejection,
+  safeLogger,
+  type Caller,
+  type LevelLogger,
+} from '../../supervisor/callbacks.ts';
 import type { Logger } from '../../supervisor/index.ts';
 
 export const processLogger: Logger = ({ level, message, details }) => {
@@ -9,6 +14,13 @@ export const processLogger: Logger = ({ level, message, details }) => {
   if (level !== 'info') process.emitWarning(message, stack ? { type, detail: stack } : { type });
   else console.log(...(Array.isArray(details) ? (details as unknown[]) : [message]));
 };
+
+/** For a callback outside a tree. Each function is warned about once. */
+export const callerOf = (owner: string, callback: unknown): Caller => ({
+  owner,
+  logger: processLogger,
+  scope: Object(callback) as object,
+});
 
 /** Wraps a user's logger. If it fails, the first error and the lost warnings become process warnings. */
 export function withFallback(given: Logger | LevelLogger, owner: string): Logger {

@@ -1,5 +1,6 @@
 /** The `calls` option of a child spec, and the promises that it can name. */
 import type { AnyActorLogic, ProvidedActor } from 'xstate';
+import { isUnawaited, type Caller } from '../callbacks.ts';
 import type { Backoff } from '../child-spec.ts';
 import type { ActorsOf } from '../typed-tree.types.ts';
 import { fromPromise } from '../xstate/five.ts';
@@ -78,10 +79,20 @@ export function promiseNamesIn(root: AnyActorLogic): string[] {
   return [...names];
 }
 
-/** Classifies an error. A function such as `(error) => error.response.status` throws for a time-out. */
-export function classify<Result>(rule: ((error: unknown) => Result) | undefined, error: unknown) {
+/**
+ * Applies a policy's rule to an error. A function such as `(error) => error.response.status` throws for a time-out.
+ * Like a thenable, that counts as no answer.
+ */
+export function classify(
+  policy: CallPolicy,
+  option: 'isFinal' | 'retryAfterMs',
+  error: unknown,
+  caller: Caller,
+): unknown {
+  const rule = policy[option];
   try {
-    return rule?.(error);
+    const result = rule?.(error);
+    return isUnawaited(option, rule, result, caller) ? undefined : result;
   } catch {
     // The error is not of the kind that the rule looks for.
     return undefined;

@@ -225,10 +225,11 @@ class ManagedCall {
 
   /** Returns undefined if the error goes to the machine. */
   #rejected(call: CallState, error: unknown): CallState | undefined {
-    const { clock, random } = this.#tree;
-    const { attempts = ATTEMPTS_DEFAULT, isFinal, retryAfterMs } = this.#policy;
+    const { clock, random, logger } = this.#tree;
+    const { attempts = ATTEMPTS_DEFAULT } = this.#policy;
+    const caller = { owner: `the call ${this.#name} of ${this.#child.path}`, logger };
     const backoff = backoffFor(this.#policy);
-    const requestedMs = Number(classify(retryAfterMs, error));
+    const requestedMs = Number(classify(this.#policy, 'retryAfterMs', error, caller));
     const afterMs = Number.isFinite(requestedMs) ? requestedMs : 0;
     if (afterMs > 0) this.#limiter.hold(Math.min(afterMs, backoff.maxMs));
     this.#release();
@@ -237,7 +238,7 @@ class ManagedCall {
     this.#traceFailure(failed.error);
 
     const used = call.attempt - (call.earlierAttempts ?? 0);
-    if (used < attempts && !classify(isFinal, error)) {
+    if (used < attempts && !classify(this.#policy, 'isFinal', error, caller)) {
       const delayMs = Math.max(afterMs, backoffDelayMs(backoff, used - 1, random) || 0);
       const isBackingOff = call.askedAtMs !== undefined || undefined;
       return this.#wait({ ...failed, dueAtMs: clock.now() + Math.ceil(delayMs), isBackingOff });

@@ -1,7 +1,8 @@
 /** Checks the options of a call, so that no event is sent outside the transaction that its caller meant. */
 import { nearest } from '../../machines/kernel/did-you-mean.ts';
+import type { Fields, FieldsOf } from '../../machines/kernel/unknown-keys.ts';
 import type { AskOptions } from '../delivery/asks.ts';
-import type { Fields, FieldsOf, UnknownFields } from '../unknown-fields.ts';
+import type { UnknownFields } from '../unknown-fields.ts';
 import { eventRefused, type SendDurably } from './acknowledgements.ts';
 
 const OPTIONS = {

@@ -105,13 +105,18 @@ export function threadLogic<
   const refuse = (): never => {
     throw unplaced(thread);
   };
-  return {
+  const logic = {
     thread,
     getInitialSnapshot: refuse,
     transition: refuse,
     getPersistedSnapshot: refuse,
   };
+  THREAD_OPTIONS.set(logic, options);
+  return logic;
 }
+
+/** The options of each `threadLogic`, which the tree checks because it has the logger. */
+export const THREAD_OPTIONS = new WeakMap<object, ThreadLogicOptions>();
 
 /** Whether the logic came from `threadLogic`. */
 export const isThreadLogic = (logic: unknown): logic is ThreadLogic<AnyActorLogic> => {

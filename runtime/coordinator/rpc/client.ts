@@ -32,6 +32,7 @@ import { MeshAPI, type RecoverResponse as RecoverMessage } from './generated/mes
 import { UserAPI } from './generated/user-api.ts';
 import { RPC_LIMITS } from './limits.ts';
 import { fromStatus } from './status.ts';
+import { checkOptions } from '../../system/check-options.ts';
 
 /** The timeout and abort signal of a call. */
 interface CallLimits {
@@ -226,6 +227,7 @@ function callsOf<Service extends DescService>(
   >;
   const calls = service.methods.map(({ localName, name }) => {
     const call = async (request: unknown, limits: CallLimits = {}): Promise<unknown> => {
+      checkOptions(localName, limits, { timeoutMs: true, signal: true });
       try {
         return await client[localName]?.(request, limits);
       } catch (error) {

@@ -10,6 +10,7 @@ import { UnsoundFile } from '../../system/sqlite/database.ts';
 import { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { hexIn, numberIn, octets, envelopeOf } from '../store/rows.ts';
 import type { RelayLimits } from './limits.ts';
+import { catchingRejection } from '../../../supervisor/callbacks.ts';
 
 export interface SqliteRelayStoreOptions {
   /**
@@ -152,7 +153,10 @@ const SETTLED_MAX = 1_000_000;
  */
 export function openRelayStore(options: SqliteRelayStoreOptions): RelayStore {
   const { path, clock, bytesMax = BYTES_MAX_DEFAULT } = options;
-  const onCorrupt = options.onCorrupt ?? ((error: CodedError) => process.emitWarning(error));
+  const warn = (error: unknown): void =>
+    process.emitWarning(error instanceof Error ? error : String(error));
+  const onCorrupt = (error: CodedError): void =>
+    catchingRejection((options.onCorrupt ?? warn)(error), warn);
   return new SqliteRelayStore(
     new GroupDatabase({
       path,

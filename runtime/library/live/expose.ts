@@ -1,4 +1,5 @@
 /** Serves the actors of one keyed supervisor over HTTP. */
+import { fields } from '../../../machines/kernel/unknown-keys.ts';
 import type {
   EventAt,
   SnapshotAt,
@@ -7,9 +8,16 @@ import type {
   TreeSpec,
   TypedTree,
 } from '../../../supervisor/index.ts';
+import { checkOptions } from '../../system/check-options.ts';
+import { treeParts } from '../storage/keyed/tree-parts.ts';
 import { liveError } from './errors.ts';
 import type { Options } from './handler.ts';
 import type * as Live from './live.types.ts';
+
+const OPTIONS = fields('user events view recheckMs version', {
+  allow: 'guard',
+  presence: { graceMs: true },
+});
 
 type Schemas = Readonly<Record<string, Live.Schema>>;
 type ContextOf<Snapshot> = Snapshot extends { context: infer Context } ? Context : never;
@@ -47,6 +55,10 @@ export function expose<
 export function expose(given: unknown, supervisor: string, typed: unknown): Live.Exposed {
   const tree = given as Tree;
   const options = typed as Options;
+  checkOptions('expose', options, OPTIONS, {
+    logger: tree?.cluster && treeParts.get(tree.cluster)?.logger,
+    refusal: (message) => liveError('MESH_ERR_LIVE_SETUP', message),
+  });
   checkArguments(tree, supervisor, options);
 
   // Programs that expose nothing do not load the handler.

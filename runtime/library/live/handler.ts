@@ -1,6 +1,7 @@
 /** Answers the requests for the actors of one keyed supervisor. */
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Cluster, Tree } from '../../../supervisor/index.ts';
+import { UnknownFields } from '../../../supervisor/unknown-fields.ts';
 import { isOnTrial } from '../storage/keyed/admission.ts';
 import { treeParts, type TreeParts } from '../storage/keyed/tree-parts.ts';
 import { processLogger } from '../../system/process-logger.ts';
@@ -22,6 +23,7 @@ const PRESENCE_RECHECK_MS = 60_000;
 const POLL = /;\s*poll=(\d+);\s*rev=(\d+);\s*seen=([\w-]+)/;
 const AUTHOR = /;\s*author=([\w-]+)/;
 const IDEMPOTENCY_KEY = /^[ -~]{1,200}$/;
+const CALLER_FIELDS = { key: true, user: true } as const;
 const STREAM_HEADERS = {
   'content-type': 'text/event-stream',
   // These keep compression middleware and nginx from buffering the stream.
@@ -45,6 +47,7 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
   const polledStates = new PolledStates();
   const watchSuspension = watchSuspensions(parts, audiences);
   const prefixes = new Set<string>();
+  const unknownFields = new UnknownFields(logger ?? processLogger);
   let hasViewFailed = false;
 
   if (parts.checkRelease || isOnTrial())
@@ -128,6 +131,7 @@ export function createHandler(tree: Tree, supervisor: string, options: Options) 
   }
 
   async function handle(request: Request, caller: Caller): Promise<Response> {
+    unknownFields.inOptions(caller, CALLER_FIELDS);
     const { method } = request;
     if (method !== 'GET' && method !== 'POST') return refusal(405, 'Use GET or POST.');
     const path = `${supervisor}/${caller?.key ?? ''}`;

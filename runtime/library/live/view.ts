@@ -1,5 +1,6 @@
 /** Decides who a user is, and what the user may see. */
 import { hash } from 'node:crypto';
+import { synchronous } from '../../../supervisor/callbacks.ts';
 import { liveError } from './errors.ts';
 import type { ExposeOptions } from './live.types.ts';
 
@@ -10,9 +11,13 @@ export const notAllowed = () =>
     details: { status: 403 },
   });
 
-/** A finished actor may be stored without its context, and then has nothing to protect. */
-export const isAllowed = ({ allow }: Viewing, context: unknown, user: unknown): boolean =>
-  !allow || context === undefined || Boolean(synchronous('allow', allow(context, user)));
+export function isAllowed({ allow }: Viewing, context: unknown, user: unknown): boolean {
+  // A finished actor may be stored without its context, and then has nothing to protect.
+  if (!allow || context === undefined) return true;
+  const result: unknown = synchronous('allow', allow(context, user));
+  // An empty list, such as the result of `filter`, means that nobody was found.
+  return Array.isArray(result) ? result.length > 0 : Boolean(result);
+}
 
 export const viewFor = ({ view }: Viewing, context: unknown, user: unknown): unknown =>
   context === undefined ? undefined : synchronous('view', view(context, user));
@@ -32,12 +37,4 @@ export function authorOf(user: unknown): string | undefined {
   const id = isId(user) ? user : (idOf(user) ?? idOf(user, NAME_FIELDS));
   if (id === undefined) return undefined;
   return hash('sha256', `author/${id}`, 'base64url').slice(0, 22);
-}
-
-function synchronous(option: string, result: unknown): unknown {
-  if (!(result instanceof Promise)) return result;
-  result.catch(() => {
-    // The error below names the mistake, and a rejection must not end the process.
-  });
-  throw new TypeError(`\`${option}\` must not be asynchronous.`);
 }

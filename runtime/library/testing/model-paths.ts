@@ -22,8 +22,12 @@ import type {
   SnapshotFrom,
 } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { isUnawaited, synchronous } from '../../../supervisor/callbacks.ts';
+import { callerOf } from '../../system/process-logger.ts';
 import { effectName, eventLabel } from '../charts/chart.ts';
 import { stateText } from '../charts/mermaid.ts';
+import { checkModel } from './check-names.ts';
+import { checkInvariants, warnOfAsyncInvariants } from './invariants.ts';
 import { EndlessStep, inertScope, takenBy } from './model-coverage.ts';
 import type { ByActor, OutputsOf } from './model.types.ts';
 import { pinnedFrom, withPinnedImports } from './pinned.ts';
@@ -66,9 +70,12 @@ export interface ModelOptions<TMachine extends AnyStateMachine> {
   readonly statesMax?: number;
   /**
    * Invariants by name, which must hold after the start and after every step. One fails if it
-   * returns false or throws, and its step then fails like a step that throws.
+   * returns false or throws, and its step then fails like a step that throws. The cases of
+   * `modelTests` await an asynchronous invariant. The synchronous functions warn that they cannot.
    */
-  readonly always?: { readonly [name: string]: (state: SnapshotFrom<TMachine>) => boolean };
+  readonly always?: {
+    readonly [name: string]: (state: SnapshotFrom<TMachine>) => boolean | PromiseLike<boolean>;
+  };
 }
 
 /** The model of any machine. */
@@ -141,25 +148,19 @@ export function exploreMachine<TMachine extends AnyStateMachine>(
   machine: TMachine,
   options: ModelOptions<TMachine>,
 ): Model<TMachine> {
-  const model = withPinnedImports(() => explore(machine, options as ModelOptions<AnyStateMachine>));
-  return model as unknown as Model<TMachine>;
+  checkModel(options, [machine]);
+  const model = exploreModel(machine, options);
+  warnOfAsyncInvariants(machine.id, options as AnyModel);
+  return model;
 }
 
-/** Throws if one of the model's invariants does not hold. */
-export function checkInvariants(
-  state: AnyMachineSnapshot,
-  { always = {} }: AnyModel,
-): AnyMachineSnapshot {
-  for (const [name, isSatisfied] of state.status === 'error' ? [] : Object.entries(always)) {
-    let result;
-    try {
-      result = isSatisfied(state);
-    } catch (cause) {
-      throw new Error(`The invariant "${name}" throws: ${errorMessage(cause)}`, { cause });
-    }
-    if (!result) throw new Error(`The invariant "${name}" is ${String(result)}.`);
-  }
-  return state;
+/** `exploreMachine` for a caller that has checked the options, and awaits asynchronous invariants. */
+export function exploreModel<TMachine extends AnyStateMachine>(
+  machine: TMachine,
+  options: ModelOptions<TMachine>,
+): Model<TMachine> {
+  const model = withPinnedImports(() => explore(machine, options as ModelOptions<AnyStateMachine>));
+  return model as unknown as Model<TMachine>;
 }
 
 function explore(machine: AnyStateMachine, options: ModelOptions<AnyStateMachine>) {
@@ -330,6 +331,7 @@ export interface GraphOptions<TMachine extends AnyStateMachine> {
 export function graphOptions<TMachine extends AnyStateMachine>(
   model: ModelOptions<TMachine>,
 ): GraphOptions<TMachine> {
+  checkModel(model);
   return {
     input: model.input,
     events: (state) =>
@@ -389,7 +391,9 @@ export function lifecycleEvents<TMachine extends AnyStateMachine>(
       const name = effectName(invoked) ?? node.key;
       const given = options.outputs?.[effect] ?? options.outputs?.[name] ?? [undefined];
       const outputs =
-        typeof given === 'function' ? given(inputOf(snapshot, effect) as never) : given;
+        typeof given === 'function'
+          ? synchronous(`outputs.${name}`, given(inputOf(snapshot, effect) as never))
+          : given;
       const errors = options.errors?.[effect] ??
         options.errors?.[name] ?? [new Error(`${name} failed.`)];
       return [
@@ -419,6 +423,13 @@ export function stateKey<TMachine extends AnyStateMachine>(
   const part = options.serialize
     ? options.serialize(context as ContextFrom<TMachine>, given)
     : context;
+  if (options.serialize)
+    isUnawaited(
+      'serialize',
+      options.serialize,
+      part,
+      callerOf(snapshot.machine.id, options.serialize),
+    );
   const history = Object.entries<readonly { id: string }[]>(snapshot.historyValue)
     .map(([id, nodes]) => [id, ...nodes.map((node) => node.id)].join())
     .sort();

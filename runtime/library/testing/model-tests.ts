@@ -6,11 +6,15 @@
  */
 import type { AnyMachineSnapshot, AnyStateMachine, EventFrom, SnapshotFrom } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { isUnawaited } from '../../../supervisor/callbacks.ts';
+import { callerOf } from '../../system/process-logger.ts';
 import { chartError } from '../charts/errors.ts';
+import { checkModel } from './check-names.ts';
+import { awaitInvariants } from './invariants.ts';
 import { ModelCoverage, startFailure, takenBy } from './model-coverage.ts';
 import {
   eventName,
-  exploreMachine,
+  exploreModel,
   isIgnored,
   pathMermaid,
   stateName,
@@ -129,16 +133,10 @@ export interface ModelTestOptions<TMachine extends AnyStateMachine> extends Omit
  */
 export function modelTests<TMachine extends AnyStateMachine>(
   machine: TMachine,
-  {
-    events: named,
-    sut,
-    coverage,
-    snapshot,
-    durable = false,
-    errorClasses,
-    ...rest
-  }: ModelTestOptions<NoInfer<TMachine>> = {},
+  model: ModelTestOptions<NoInfer<TMachine>> = {},
 ): ModelTests {
+  checkModel(model, [machine]);
+  const { events: named, sut, coverage, snapshot, durable = false, errorClasses, ...rest } = model;
   const samples = named ?? rest.samples;
   const given = { ...rest, samples: samples ?? [] } as AnyModel;
   if (sut === undefined)
@@ -169,12 +167,16 @@ export function modelTests<TMachine extends AnyStateMachine>(
   if (failure)
     throw refuse(`the machine cannot start: ${errorMessage(failure.error)}`, failure.error);
 
-  const { states, edges, isComplete } = exploreMachine(machine, options);
+  const { states, edges, isComplete } = exploreModel(machine, options);
   const start = states[0] as AnyMachineSnapshot;
+  const isSent = (state: AnyMachineSnapshot, event: EventFrom<TMachine>): boolean => {
+    const result = typeof sendIgnored !== 'function' || sendIgnored(state as never, event);
+    isUnawaited('sendIgnored', sendIgnored, result, callerOf(machine.id, sendIgnored));
+    return result;
+  };
   const ignoredIn = (state: AnyMachineSnapshot): Step[] =>
     events
-      .filter((event) => sendIgnored !== false && mustIgnore(state, event))
-      .filter((event) => typeof sendIgnored !== 'function' || sendIgnored(state as never, event))
+      .filter((event) => sendIgnored !== false && mustIgnore(state, event) && isSent(state, event))
       .map((event) => ({ from: state, event, to: state }));
   const movesOf = (sequence: readonly Step['event'][], checkSent = false): Move[] | undefined =>
     new ModelRun(machine, { id, input, checkTimers, checkSent }).follow(sequence);
@@ -188,6 +190,8 @@ export function modelTests<TMachine extends AnyStateMachine>(
     const apply = async ({ from, event }: Step): Promise<void> =>
       system.apply(event as EventFrom<TMachine>, eventName(from, event));
     const check = async (state: AnyMachineSnapshot, sent: Move['sent']): Promise<void> => {
+      const broken = await awaitInvariants(state, given);
+      if (broken) throw broken;
       await system.check(state as SnapshotFrom<TMachine>);
       await system.checkSent?.(sent);
     };

@@ -57,6 +57,8 @@ export function ownTests(
     if (durable && !failure && restored.length === 0) skipped.push(name);
     const run = async (): Promise<void> => {
       if (failure) throw failure;
+      const [late] = await findings.lateFailures(visits);
+      if (late) throw failureOf(late, late.fault?.error);
       for (const path of restored) await restoreAfterEachStep(machine, path, errors, model.id);
       if (file === undefined) return;
       for (const { taken } of visits) runCoverage.record(taken);

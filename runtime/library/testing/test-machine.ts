@@ -1,18 +1,22 @@
 /** Tests a machine on its own by exploring its state graph. */
-import type { AnyEventObject, AnyStateMachine } from 'xstate';
+import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { chartError } from '../charts/errors.ts';
 import { statesOf, type Chart } from '../charts/chart.ts';
 import type { Coverage } from '../charts/coverage.ts';
+import { checkModel } from './check-names.ts';
 import { failureOf } from './failure-text.ts';
+import { awaitInvariants, warnOfAsyncInvariants } from './invariants.ts';
 import { ModelCoverage, handlerOf, startFailure } from './model-coverage.ts';
 import {
-  exploreMachine,
+  exploreModel,
   eventName,
   pathMermaid,
   stateName,
   type AnyModel,
+  type EdgePath,
   type ModelOptions,
+  type Step,
 } from './model-paths.ts';
 import type { ByActor } from './model.types.ts';
 import { unhandledRejections } from './rejections.ts';
@@ -73,21 +77,32 @@ export function testMachine<TMachine extends AnyStateMachine>(
   machine: TMachine,
   given?: TestModel<NoInfer<TMachine>> | readonly TestModel<NoInfer<TMachine>>[],
 ): MachineTest {
-  return testModels(machine, given as never, 'failures');
+  const { tested } = testModels(machine, given as never, 'failures');
+  for (const model of [given ?? []].flat()) warnOfAsyncInvariants(machine.id, model as AnyModel);
+  return tested;
 }
 
-/** With `certain`, it leaves out the failures that a behaviour file records. Each search is added to `searches`. */
+/**
+ * With `certain`, it leaves out the failures that a behaviour file records. Each search is added to `searches`.
+ * `lateFailures` awaits the asynchronous invariants.
+ */
 export function testModels(
   machine: AnyStateMachine,
   given: TestModel<AnyStateMachine> | readonly TestModel<AnyStateMachine>[] | undefined,
   reported: 'failures' | 'certain',
   searches = new Map<AnyModel, Findings>(),
-): MachineTest {
+): { readonly tested: MachineTest; lateFailures(this: void): Promise<MachineFailure[]> } {
+  const refuse = (cause: unknown): never => {
+    const why = errorMessage(cause);
+    throw chartError('MESH_ERR_CHART_MODEL', `Exploring ${machine.id} failed: ${why}`, { cause });
+  };
+
   try {
     const models: TestModel<AnyStateMachine>[] = [
       given ?? { guess: startFailure(machine) !== undefined },
     ].flat();
     if (models.length === 0) throw new Error('the list of models is empty.');
+    checkModel(models, [machine]);
     const found = new ModelCoverage(machine);
     const graphs = models.map(({ events, ...rest }) => {
       const model = { ...rest, ...(events && { samples: events }) };
@@ -98,7 +113,7 @@ export function testModels(
       return summarize({ ...findings, failures: findings[reported] });
     });
     const whyUncovered = found.whyUncovered();
-    return {
+    const tested = {
       machine: machine.id,
       states: graphs.reduce((sum, { states }) => sum + states, 0),
       steps: graphs.reduce((sum, { steps }) => sum + steps, 0),
@@ -111,15 +126,17 @@ export function testModels(
       failures: graphs.flatMap(({ failures }) => failures),
       isComplete: graphs.every(({ isComplete }) => isComplete),
     };
+    const lateFailures = () =>
+      Promise.all(graphs.map((one) => one.late())).then((all) => all.flat(), refuse);
+    return { tested, lateFailures };
   } catch (cause) {
-    const why = errorMessage(cause);
-    throw chartError('MESH_ERR_CHART_MODEL', `Exploring ${machine.id} failed: ${why}`, { cause });
+    return refuse(cause);
   }
 }
 
 function explore(machine: AnyStateMachine, model: AnyModel, found: ModelCoverage) {
   const failures: MachineFailure[] = [];
-  const { states, edges, isComplete } = exploreMachine(machine, {
+  const { states, edges, isComplete } = exploreModel(machine, {
     ...model,
     input: model.input,
     samples: model.samples ?? bareEvents(found.chart),
@@ -133,10 +150,41 @@ function explore(machine: AnyStateMachine, model: AnyModel, found: ModelCoverage
   found.addStart(model.input, model.id);
   for (const { from, event } of edges) found.add(from, event, model.id);
   const arrivals = [{ state: states[0] }, ...edges.map(({ to, event }) => ({ state: to, event }))];
-  return { arrivals, states: states.length, steps: edges.length, failures, isComplete };
+  const late = () => lateFailuresIn(states, edges, model);
+  return { arrivals, states: states.length, steps: edges.length, failures, isComplete, late };
 }
 
-function summarize({ states, passed, failures, visits, isComplete }: Findings) {
+/** The steps that are the first on their path to break an asynchronous invariant. Throws if the start breaks one. */
+async function lateFailuresIn(
+  states: readonly AnyMachineSnapshot[],
+  edges: readonly EdgePath<AnyStateMachine>[],
+  model: AnyModel,
+): Promise<MachineFailure[]> {
+  const reached = [...new Set([...states, ...edges.map(({ to }) => to)])];
+  const errors = await Promise.all(reached.map((state) => awaitInvariants(state, model)));
+  if (errors[0]) throw errors[0];
+  const errorIn = new Map(reached.map((state, at) => [state, errors[at]]));
+
+  return edges.flatMap(({ initial, prefix, via, from, event, to }) => {
+    const error = errorIn.get(to);
+    if (!error || via.some((state) => errorIn.get(state))) return [];
+    const path = [initial, ...via, to];
+    const steps = [...prefix, event].map((one, at) => ({
+      from: path[at],
+      event: one,
+      to: path[at + 1],
+    }));
+    const mermaid = pathMermaid(initial, steps as Step[]);
+    return {
+      state: stateName(from),
+      event: eventName(from, event),
+      message: error.message,
+      mermaid,
+    };
+  });
+}
+
+function summarize({ states, passed, failures, visits, isComplete, lateFailures }: Findings) {
   const describe = (visit: Visit): MachineFailure => {
     const failure = failureOf(visit, visit.fault?.error);
     const steps = pathTo(visit).flatMap(({ before, event, state }) =>
@@ -148,7 +196,8 @@ function summarize({ states, passed, failures, visits, isComplete }: Findings) {
     return { state, event, message: failure.message, mermaid: pathMermaid(first.from, steps) };
   };
   const steps = passed.filter(({ before }) => before).length;
-  return { arrivals: visits, states, steps, failures: failures.map(describe), isComplete };
+  const late = async () => (await lateFailures(passed)).map(describe);
+  return { arrivals: visits, states, steps, failures: failures.map(describe), isComplete, late };
 }
 
 /** One event without data for each event type in the chart. */

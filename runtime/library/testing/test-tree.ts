@@ -6,17 +6,20 @@ import type {
   PromiseActorLogic,
 } from 'xstate';
 import { fromCallback, fromPromise } from '../../../supervisor/xstate/five.ts';
-import { checkedTree } from '../../../supervisor/create-tree.ts';
+import { FEATURES, checkedTree } from '../../../supervisor/create-tree.ts';
 import { hasKeyed, type AnyChildSpec } from '../../../supervisor/child-spec.ts';
-import {
-  createTree,
-  type CheckedSpec,
-  type SupervisorReport,
-  type TreeSpec,
-  type TreeOf,
-  type TreeOptions,
+import { DurableTree } from '../../../supervisor/durable/durable-tree.ts';
+import type {
+  CheckedSpec,
+  SupervisorReport,
+  TreeSpec,
+  TreeOf,
+  TreeOptions,
 } from '../../../supervisor/index.ts';
 import type { RootedTree } from '../../../supervisor/tree.ts';
+import { OPTION_FIELDS, UnknownFields } from '../../../supervisor/unknown-fields.ts';
+import { checkOptions } from '../../system/check-options.ts';
+import { processLogger, withFallback } from '../../system/process-logger.ts';
 import { openJournal } from '../storage/journal/journal.sqlite.ts';
 import { createThreads } from '../threads/threads.node.ts';
 import { VirtualClock, settle } from './virtual-clock.ts';
@@ -38,6 +41,8 @@ export interface TestTools extends AsyncDisposable {
 
 /** A tree that is typed by its spec and has the test methods. */
 export type TestTree<Spec extends TreeSpec> = TreeOf<Spec> & TestTools;
+
+const { clock: _clock, attribute: _attribute, ...OPTIONS } = OPTION_FIELDS;
 
 /** A journal outlives its tree, so each tree that is given one needs its own suffix for message ids. */
 let journalRuns = 0;
@@ -66,6 +71,10 @@ export async function startTestTree<const Spec extends TreeSpec>(
   const run = options.journal ? (++journalRuns).toString(16) : '';
   const random = { fraction: () => 0.5, hex: (bytes: number) => run.padStart(2 * bytes, '0') };
   const root = checkedTree(spec);
+  const logger = options.logger ? withFallback(options.logger, root.id) : processLogger;
+  checkOptions('startTestTree', options, OPTIONS, { logger });
+  // A tree checks its spec only if it has a logger.
+  if (!options.logger) new UnknownFields(logger).inSpec(root, '');
   // A child that is added later may be durable too.
   const needsJournal = !options.journal && (isDurable(root) || !hasKeyed(root));
   const own = needsJournal && { journal: openJournal({ path: ':memory:', clock }) };
@@ -79,7 +88,7 @@ export async function startTestTree<const Spec extends TreeSpec>(
   };
   const tree = hasKeyed(root)
     ? await (await import('../storage/keyed/keyed-tree.ts')).openKeyedTree(root, all)
-    : createTree(root, all);
+    : new DurableTree(root, all, FEATURES);
   tree.onReport((report) => reports.push(report));
   if (own) void tree.ended.then(() => own.journal.close());
   await tree.start();

@@ -20,6 +20,7 @@ import {
   type ToThread,
   type WireFact,
 } from './wire.ts';
+import { checkOptions } from '../../system/check-options.ts';
 
 /** Options for `createThreads`. */
 export interface ThreadsOptions {
@@ -53,7 +54,10 @@ export const BUNDLE_HINT =
   "Keep this package and xstate out of the bundle, for example with esbuild's `--packages=external`.";
 
 /** Creates the `threads` option for a tree. `startTree` does this automatically. */
-export const createThreads = (options: ThreadsOptions = {}): Threads => new NodeThreads(options);
+export function createThreads(options: ThreadsOptions = {}): Threads {
+  checkOptions('createThreads', options, { threadsMax: true });
+  return new NodeThreads(options);
+}
 
 class NodeThreads implements Threads {
   readonly #threadsMax: number;

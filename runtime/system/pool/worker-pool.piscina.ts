@@ -104,8 +104,12 @@ class Pool implements WorkerPool {
     this.#backlog = new Backlog(this.#clock, options, (fact) => this.#notify(fact));
   }
 
-  async hashFile(path: string, options: TaskOptions = {}): Promise<FileHash> {
-    return this.run(HASH_FILE, { path }, options);
+  async hashFile(path: string, { signal, onProgress }: TaskOptions = {}): Promise<FileHash> {
+    return this.run(
+      HASH_FILE,
+      { path },
+      { ...(signal && { signal }), ...(onProgress && { onProgress }) },
+    );
   }
 
   async verifySignatures(

@@ -271,6 +271,20 @@ describe('mesh machine test', () => {
     ]);
   });
 
+  it('awaits an asynchronous invariant, and warns about a misspelt option', async () => {
+    using dir = scratch();
+    writeFileSync(dir.file('door.mjs'), DOOR);
+    const model = `import { doorMachine, doorModel } from './door.mjs';
+      const stays = async ({ value }) => value === doorMachine.config.initial;
+      export default { ...doorModel, always: { stays }, statesmax: 9 };`;
+    writeFileSync(dir.file('model.mjs'), model);
+    const args = ['machine', 'test', './door.mjs', '--model', './model.mjs'];
+    const { exitCode, stderr } = await mesh(args, { cwd: dir.path });
+    expect(exitCode).toBe(1);
+    expect(stderr).toContain('The invariant "stays" is false.');
+    expect(stderr).toContain('Did you mean `statesMax`?');
+  });
+
   it('prints the path to a step that throws', async () => {
     using dir = scratch();
     writeFileSync(dir.file('door.mjs'), DOOR);

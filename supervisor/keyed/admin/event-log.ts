@@ -1,6 +1,5 @@
 /** Turns the steps of one keyed actor and its child machines into log entries. */
 import type { AnyActor, AnyEventObject, EventObject } from 'xstate';
-import type { Clock } from '../../../machines/kernel/clock.ts';
 import { callIn } from '../../calls/call-state.ts';
 import { errorText } from '../../calls/managed-call.ts';
 import type { Cell } from '../../delivery/cell.ts';
@@ -10,7 +9,7 @@ import type { StepLog } from '../../durable/step-log.ts';
 import { whyIgnored } from '../../xstate/ignored-event.ts';
 import { internals, isMachine, srcOf } from '../../xstate/shape.ts';
 import type { Kind } from '../kind.ts';
-import { originOf, serializeEntry, type Step } from './log-entry.ts';
+import { originOf, serializeEntry, type EntryScope, type Step } from './log-entry.ts';
 
 type Seen = Readonly<Partial<Record<'context' | 'children', unknown>>>;
 
@@ -19,16 +18,16 @@ const innerPath = ({ path, top }: Cell): string => path.slice(top.path.length + 
 
 export class EventLog implements StepLog {
   readonly #kind: Kind;
-  readonly #clock: Clock;
+  readonly #scope: EntryScope;
   /** The stored text of each event that is a message. */
   readonly #texts: WeakMap<EventObject, string>;
   /** The steps of the current turn. */
   readonly #steps: { cell: Cell; before: Seen; step: Step }[] = [];
   #state = '';
 
-  constructor(kind: Kind, clock: Clock, texts: WeakMap<EventObject, string>) {
+  constructor(kind: Kind, scope: EntryScope, texts: WeakMap<EventObject, string>) {
     this.#kind = kind;
-    this.#clock = clock;
+    this.#scope = scope;
     this.#texts = texts;
   }
 
@@ -97,6 +96,6 @@ export class EventLog implements StepLog {
   }
 
   #serialize(step: Step): string {
-    return serializeEntry(this.#kind, step, this.#clock.now());
+    return serializeEntry(this.#kind, step, this.#scope);
   }
 }

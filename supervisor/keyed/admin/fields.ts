@@ -1,7 +1,7 @@
 /** Computes the indexed values of an actor's `fields`. */
 import type { Snapshot } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { catchingRejection } from '../../callbacks.ts';
+import { synchronous } from '../../callbacks.ts';
 import { hashOf, type Kind } from '../kind.ts';
 import { REMIND_MS, type ClusterScope } from '../loop.ts';
 import { snapshotFrom } from '../records.ts';
@@ -58,7 +58,7 @@ export function fieldValues(
     };
 
     try {
-      const result = catchingRejection(select(snapshot), () => {});
+      const result = synchronous(`fields.${name}`, select(snapshot));
       const values = [...new Set([result].flat().flatMap((value) => value ?? []))];
       const valid = values.filter(isFieldValue).slice(0, VALUES_MAX);
       if (valid.length < values.length)

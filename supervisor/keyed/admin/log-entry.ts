@@ -3,10 +3,12 @@ import type { AnyEventObject, EventObject } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { isHarmless, isSecretEvent, redactField } from '../../../machines/kernel/secret-fields.ts';
 import { SECRET, withoutCredentials, withoutPasswords } from '../../../machines/kernel/secrets.ts';
-import { catchingRejection } from '../../callbacks.ts';
+import { isUnawaited } from '../../callbacks.ts';
 import { storedLabel } from '../../durable/state-label.ts';
+import type { Logger } from '../../ports.ts';
 import type { LoggedEvent } from '../keyed.types.ts';
 import type { Kind } from '../kind.ts';
+import type { ClusterScope } from '../loop.ts';
 import { parsed } from '../records.ts';
 import { idIn } from './operations-store.ts';
 
@@ -17,6 +19,8 @@ const VALUES_MAX = 100_000;
 const DEPTH_MAX = 50;
 /** A longer message is stored without its sender, which could push it over the size limit. */
 const SIGNED_CHARS_MAX = 1_000_000;
+
+export type EntryScope = Pick<ClusterScope, 'clock' | 'logger'>;
 
 export interface Step extends Omit<LoggedEvent, 'seq' | 'atMs' | 'event' | 'isCut'> {
   readonly event: AnyEventObject;
@@ -69,7 +73,11 @@ function withoutSecrets(value: unknown, budget: { left: number }, depth = 0): un
 }
 
 /** Returns undefined if only the type can be kept. */
-function payloadOf({ log }: Kind, { event, sourceName = '' }: Step): string | undefined {
+function payloadOf(
+  { log, path }: Kind,
+  { event, sourceName = '' }: Step,
+  logger: Logger | undefined,
+): string | undefined {
   try {
     const { type, replyTo: _, ...fields } = event;
     if (isSecretEvent(`${type} ${sourceName}`) && !type.startsWith('xstate.error.'))
@@ -77,7 +85,8 @@ function payloadOf({ log }: Kind, { event, sourceName = '' }: Step): string | un
     if (typeof fields['error'] === 'string') fields['error'] = withoutCredentials(fields['error']);
 
     const copy = withoutSecrets({ type, ...fields }, { left: VALUES_MAX }) as AnyEventObject;
-    const visible = log?.redact ? catchingRejection(log.redact(copy), () => {}) : copy;
+    const visible = log?.redact ? log.redact(copy) : copy;
+    if (isUnawaited('redact', log?.redact, visible, { owner: path, logger })) return undefined;
     const text = JSON.stringify({ type, ...visible });
     return text.length <= PAYLOAD_CHARS_MAX ? text : undefined;
   } catch {
@@ -86,9 +95,10 @@ function payloadOf({ log }: Kind, { event, sourceName = '' }: Step): string | un
   }
 }
 
-export function serializeEntry(kind: Kind, step: Step, atMs: number): string {
+export function serializeEntry(kind: Kind, step: Step, { clock, logger }: EntryScope): string {
+  const atMs = clock.now();
   const { event, sourceName: _, ...fields } = step;
-  const payload = payloadOf(kind, step);
+  const payload = payloadOf(kind, step, logger);
   return payload === undefined
     ? JSON.stringify({ atMs, ...fields, event: { type: storedLabel(event.type) }, isCut: true })
     : `${JSON.stringify({ atMs, ...fields }).slice(0, -1)},"event":${payload}}`;

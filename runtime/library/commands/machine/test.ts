@@ -42,7 +42,7 @@ export async function testOne(invocation: Invocation, name: string) {
   const guessing = [models ?? {}].flat().map((model) => ({ ...model, guess: true }));
   const behaviourFile = text(invocation.options['snapshot']);
   const searches = new Map<AnyModel, Findings>();
-  const tested =
+  const { tested, lateFailures } =
     behaviourFile === undefined
       ? testModels(machine, invocation.options['guess'] === true ? guessing : models, 'failures')
       : testModels(machine, models ?? {}, 'certain', searches);
@@ -51,13 +51,14 @@ export async function testOne(invocation: Invocation, name: string) {
   if (file?.endsWith('.info')) await writeText(file, await tracefileOf(name, machine, tested));
   else if (file !== undefined) await writeCoverage(file, tested.coverage);
 
-  const [failure] = tested.failures;
+  const failures = [...tested.failures, ...(await lateFailures())];
+  const [failure] = failures;
   if (failure !== undefined)
     throw chartError(
       'MESH_ERR_CHART_TEST_FAILED',
       `${tested.machine}, ${failure.state}: ${failure.event} threw: ${failure.message}\n\n` +
-        `${failure.mermaid}\nFailed steps: ${tested.failures.length}.`,
-      { details: { failures: tested.failures } },
+        `${failure.mermaid}\nFailed steps: ${failures.length}.`,
+      { details: { failures } },
     );
   const snapshot =
     behaviourFile === undefined

@@ -21,6 +21,8 @@ import type { LoggedWrite } from '../../../../supervisor/durable/step-log.ts';
 import { typeHashesIn, withTypeHashes } from '../../../../supervisor/durable/type-hash.ts';
 import { Database } from '../../../system/sqlite/database.ts';
 import { createSplitter, isTable, joinParts, partRows } from './stored-parts.ts';
+import { fields } from '../../../../machines/kernel/unknown-keys.ts';
+import { checkOptions } from '../../../system/check-options.ts';
 
 /** Options for `openJournal`. */
 export interface SqliteJournalOptions {
@@ -44,6 +46,7 @@ export interface SqliteJournalOptions {
  * also throw MESH_ERR_JOURNAL_CORRUPT, MESH_ERR_JOURNAL_SCHEMA_NEWER or MESH_ERR_JOURNAL_UNAVAILABLE.
  */
 export function openJournal(options: SqliteJournalOptions): Journal {
+  checkOptions('openJournal', options, fields('path clock bytesMax onCorrupt'));
   const { path, clock, bytesMax = BYTES_MAX_DEFAULT } = options;
   const warn = (error: unknown): void =>
     process.emitWarning(error instanceof Error ? error : String(error));

@@ -1,4 +1,5 @@
 /** Options for a PostgreSQL journal. This module loads neither `pg` nor the cluster protocol. */
+import { suggestionFor } from '../../../../machines/kernel/unknown-keys.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 
 export interface PostgresJournalOptions {
@@ -72,7 +73,9 @@ export function postgresJournal({
   check(typeof owns === 'boolean', 'owns must be true or false');
   const isIdleTime = typeof idleMs === 'number' && idleMs >= 500;
   check(idleMs === undefined || isIdleTime, 'idleMs must be a number of at least 500');
-  for (const field of Object.keys(unknown)) check(false, `there is no option ${field}`);
+  const names = ['url', 'schema', 'leaseMs', 'name', 'owns', 'idleMs'];
+  for (const field of Object.keys(unknown))
+    check(false, `there is no option ${field}${suggestionFor(field, names)}`);
   return { type: 'postgres', url, schema, leaseMs, name, owns, ...(idleMs && { idleMs }) };
 }
 

@@ -10,6 +10,7 @@ import { fromPlainJson, toPlainJson } from '../../../../supervisor/durable/plain
 import { restoreClasses } from '../../../../supervisor/durable/stored-errors.ts';
 import { resumeOf, type ChildSpec } from '../../../../supervisor/child-spec.ts';
 import { codedCause } from '../../../../supervisor/exit-reason.ts';
+import { callerOf } from '../../../system/process-logger.ts';
 
 /** A running promise. It first takes effect outside, and its result reaches the actor later. */
 export interface Call extends Partial<CallAttempt> {
@@ -55,13 +56,15 @@ export const canTimeOut = (call: Call, { calls }: ChildSpec): boolean =>
 
 /** Returns undefined if the call's result goes to its machine. */
 export function nextAttempt(call: Call, child: ChildSpec): Call | undefined {
-  const { attempts = ATTEMPTS_DEFAULT, isFinal } = child.calls?.[call.name] ?? {};
+  const policy = child.calls?.[call.name] ?? {};
+  const { attempts = ATTEMPTS_DEFAULT } = policy;
   const { result: _, attempt = Infinity, ...rest } = call;
   if (attempt >= Math.min(attempts, ATTEMPTS_MAX)) return undefined;
 
   const result = resultIn(call);
   restoreClasses(result, { classes: resumeOf(child)?.errors });
-  const isRetried = 'error' in result && !classify(isFinal, result.error);
+  const caller = callerOf(`the call ${call.name} of ${call.path}`, policy);
+  const isRetried = 'error' in result && !classify(policy, 'isFinal', result.error, caller);
   return isRetried ? { ...rest, attempt: attempt + 1 } : undefined;
 }
 

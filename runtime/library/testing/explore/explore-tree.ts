@@ -2,6 +2,7 @@
 import { checkedTree } from '../../../../supervisor/create-tree.ts';
 import type { TreeSpec } from '../../../../supervisor/index.ts';
 import { chartError } from '../../charts/errors.ts';
+import { checkExploration } from '../check-names.ts';
 import { settle } from '../virtual-clock.ts';
 import { regressionTestOf, sentencesOf, sequenceDiagramOf } from './counterexample.ts';
 import type { Exploration, ExploreOptions, ExploreProgress } from './explore.types.ts';
@@ -60,6 +61,7 @@ export function exploreTree<World = Record<string, never>>(
 export async function exploreTree<World>(spec: TreeSpec, given: object = {}): Promise<Exploration> {
   const options: ExploreOptions<World> = given;
   const root = checkedTree(spec);
+  checkExploration(root, options);
   checkLimits(options);
   const unmodelled = new Set<string>();
   const actors = new TreeActors(root, unmodelled);
@@ -70,7 +72,7 @@ export async function exploreTree<World>(spec: TreeSpec, given: object = {}): Pr
   let start: Node<World> = { ...(await moves.initial(options)), depth: 0, sources: [] };
   for (const sentence of options.replay ?? []) {
     const possible = moves.from(start.state);
-    if (violationIn(moves, start.state, possible, options) !== undefined) break;
+    if ((await violationIn(moves, start.state, possible, options)) !== undefined) break;
     const children = await childrenOf(start, possible, moves);
     const next = children[sentencesOf(children).indexOf(sentence)];
     if (!next) break;
@@ -142,18 +144,18 @@ async function childrenOf<World>(
 const isAtRest = <World>(possible: readonly Move<World>[]): boolean =>
   possible.every(({ isOptional }) => isOptional);
 
-function violationIn<World>(
+async function violationIn<World>(
   moves: Moves<World>,
   state: TreeState<World>,
   possible: readonly Move<World>[],
   { always = {}, atRest = {} }: ExploreOptions<World>,
-): string | undefined {
+): Promise<string | undefined> {
   if (state.error !== undefined) return state.error;
   const view = moves.viewOf(state);
   for (const invariants of isAtRest(possible) ? [always, atRest] : [always])
     for (const [name, isSatisfied] of Object.entries(invariants))
       try {
-        if (!isSatisfied(view)) return name;
+        if (!(await isSatisfied(view))) return name;
       } catch (error) {
         return `${name} (${error instanceof Error ? error.message : String(error)})`;
       }
@@ -177,7 +179,7 @@ async function search<World>(
   // A Map also iterates over the entries that are added meanwhile, so it serves as the queue.
   for (const node of nodes.values()) {
     const possible = moves.from(node.state);
-    const violation = violationIn(moves, node.state, possible, options);
+    const violation = await violationIn(moves, node.state, possible, options);
     if (violation !== undefined) return { ...progress(), isComplete: false, violation, at: node };
     if (isAtRest(possible)) resting.add(node);
     if (!isComplete) continue;
@@ -190,7 +192,7 @@ async function search<World>(
       if (target !== child) continue;
       if (nodes.size >= statesMax) isComplete = false;
       else if (nodes.set(key, child).size % PROGRESS_EVERY_STATES === 0) {
-        onProgress(progress());
+        await Promise.resolve(onProgress(progress()));
         // Cached steps never wait, so let the test runner's timeout and output have a turn.
         await settle(1);
       }

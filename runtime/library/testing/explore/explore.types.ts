@@ -49,8 +49,10 @@ export type Outcome<World> = (
   ...args: [...Parameters<StandIn<World>>, call: CallAttempt]
 ) => unknown;
 
-/** Conditions by name. A condition fails if it returns false or throws. */
-export type Invariants<World> = Readonly<Record<string, (state: ExploredState<World>) => boolean>>;
+/** Conditions by name. A condition fails if it returns false or throws. A promise is awaited. */
+export type Invariants<World> = Readonly<
+  Record<string, (state: ExploredState<World>) => boolean | PromiseLike<boolean>>
+>;
 
 /** The progress of a search. */
 export interface ExploreProgress {

@@ -17,6 +17,8 @@ import type { Arrival, Outside, WorldState } from './outside.ts';
 import { eventIn } from './reach.ts';
 import { canFire } from './timer-bounds.ts';
 import type { TreeActors } from './tree-actors.ts';
+import { isUnawaited } from '../../../../supervisor/callbacks.ts';
+import { callerOf } from '../../../system/process-logger.ts';
 
 /** A committed message between two actors. */
 export interface Message {
@@ -100,8 +102,10 @@ export class Moves<World> {
   from(state: TreeState<World>): Move<World>[] {
     const moves: Move<World>[] = [];
     for (const arrival of state.arrivals) {
-      if (arrival.when?.(this.viewOf(state)) === false) continue;
-      const { to: path, isOptional, id } = arrival;
+      const { to: path, isOptional, id, when } = arrival;
+      const canArrive = when?.(this.viewOf(state));
+      if (canArrive === false) continue;
+      if (when) isUnawaited('when', when, canArrive, callerOf(`an event for ${path}`, when));
       moves.push({ type: 'arrive', path, arrival, isOptional });
       if (state.duplicates > 0 && id === undefined && !arrival.isLocal)
         moves.push({ type: 'arrive', path, arrival, isOptional: true, isRepeated: true });

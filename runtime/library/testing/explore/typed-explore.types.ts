@@ -52,14 +52,14 @@ interface Options<World, Actors, Arrival, Effects> extends Omit<
       readonly when?: Condition<World, Actors>;
     })[];
   readonly effects?: Effects;
-  readonly always?: ByName<Condition<World, Actors>>;
-  readonly atRest?: ByName<Condition<World, Actors>>;
+  readonly always?: ByName<Condition<World, Actors, boolean | PromiseLike<boolean>>>;
+  readonly atRest?: ByName<Condition<World, Actors, boolean | PromiseLike<boolean>>>;
 }
 
-type Condition<World, Actors> = (state: {
+type Condition<World, Actors, Result = boolean> = (state: {
   readonly world: World;
   readonly actors: Actors;
-}) => boolean;
+}) => Result;
 
 /** Accepts whatever `ExploreOptions` accepts, and lets an editor suggest the spec's names. */
 export type SuggestedOptions<Spec extends TreeSpec, World> = Options<

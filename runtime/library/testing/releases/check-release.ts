@@ -25,6 +25,9 @@ import type { PostgresJournal } from '../../storage/postgres/postgres-journal.ts
 import type { Chart, ChartState } from '../../charts/chart.ts';
 import { canFinish, stateIn } from './finishing.ts';
 import { assertStorable } from './storable.ts';
+import { fields } from '../../../../machines/kernel/unknown-keys.ts';
+import { synchronous } from '../../../../supervisor/callbacks.ts';
+import { checkOptions } from '../../../system/check-options.ts';
 
 type OldState = Pick<ChartState, 'id' | 'key' | 'type' | 'initial'> & {
   readonly states: readonly OldState[];
@@ -125,6 +128,7 @@ export async function checkRelease(
   machine: AnyStateMachine,
   options: CheckReleaseOptions = {},
 ): Promise<ReleaseCheck> {
+  checkOptions('checkRelease', options, fields('migrate version input accept journal path'));
   const { journal, path: above } = options;
   checkRenamed(machine.id, machine);
   const check = new Check(old, machine, options);
@@ -286,7 +290,10 @@ export class Check {
       if (leaf.type === 'final' && !leaf.id.includes('.')) continue;
       const snapshot = { status: 'active', value, context: {}, children: {}, historyValue: {} };
       try {
-        const migrated = migrate(structuredClone(snapshot), undefined) as object;
+        const migrated = synchronous(
+          'migrate',
+          migrate(structuredClone(snapshot), undefined),
+        ) as object;
         // For a stopped machine, `fit` only maps state names and checks nothing else.
         fit(
           this.#machine,

@@ -30,9 +30,11 @@ import { releaseOf } from '../../../../supervisor/durable/releases/release.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { chartOf, type Chart } from '../../charts/chart.ts';
 import { chartError } from '../../charts/errors.ts';
-import { exploreMachine, stateKey, type ModelOptions } from '../model-paths.ts';
+import { checkModel, withChildMachines } from '../check-names.ts';
+import { exploreModel, stateKey, type ModelOptions } from '../model-paths.ts';
 import { bareEvents } from '../test-machine.ts';
 import { finishingStates, leafNodesOf } from './finishing.ts';
+import { checkOptions } from '../../../system/check-options.ts';
 
 type ReleaseModel = Partial<ModelOptions<AnyStateMachine>>;
 
@@ -63,8 +65,11 @@ interface Found {
  */
 export function savedRelease(
   machine: AnyStateMachine,
-  { model, version }: SavedReleaseOptions = {},
+  options: SavedReleaseOptions = {},
 ): SavedRelease {
+  const { model, version } = options;
+  checkOptions('savedRelease', options, { model: true, version: true });
+  checkModel(model, withChildMachines([machine]));
   let reached: Found[] = [];
   try {
     reached = explore(machine, model ?? {});
@@ -87,7 +92,7 @@ export function savedRelease(
 function explore(machine: AnyStateMachine, model: ReleaseModel): Found[] {
   const samples = model.samples ?? bareEvents(chartOf(machine));
   // A step that throws is not committed, so it leaves no record.
-  const { states, edges } = exploreMachine(machine, {
+  const { states, edges } = exploreModel(machine, {
     ...model,
     input: model.input,
     samples,

@@ -9,6 +9,7 @@ import type { AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { transitionIdOf, type ChartTransition } from '../../charts/chart.ts';
 import { isPromiseLogic } from '../explore/stubs.ts';
+import { awaitInvariants, hasAsyncInvariant } from '../invariants.ts';
 import { ModelCoverage } from '../model-coverage.ts';
 import {
   createNovelty,
@@ -51,6 +52,8 @@ export interface Findings {
   readonly visits: readonly Visit[];
   readonly states: number;
   readonly isComplete: boolean;
+  /** Resolves to those of the passed steps that are the first on their path to break an asynchronous invariant. */
+  lateFailures(this: void, steps: readonly Visit[]): Promise<Visit[]>;
 }
 
 interface Round {
@@ -149,6 +152,7 @@ class Search {
   readonly #guarded: ReadonlySet<string>;
   readonly #tried = new Set<string>();
   readonly #excused = new Set<string>();
+  readonly #verdicts = new Map<Visit, Promise<Error | undefined>>();
 
   constructor(machine: AnyStateMachine, model: AnyModel) {
     const { config, implementations, events } = machine;
@@ -220,7 +224,27 @@ class Search {
           : ` It looks up the actor ${missingActor}, which exists only in a running system.`;
       coverage.recordFailure(taken, errorMessage(fault?.error) + lookup);
     }
-    return { passed, failures, faulty, certain, visits, states, isComplete };
+    const lateFailures = (steps: readonly Visit[]) => this.#lateFailures(steps);
+    return { passed, failures, faulty, certain, visits, states, isComplete, lateFailures };
+  }
+
+  async #lateFailures(steps: readonly Visit[]): Promise<Visit[]> {
+    if (!hasAsyncInvariant(this.#model)) return [];
+    const failureIn = async (visit: Visit): Promise<Visit[]> => {
+      const errors = await Promise.all(pathTo(visit).map((one) => this.#verdictOn(one)));
+      const error = errors.pop();
+      if (!error || errors.some(Boolean)) return [];
+      const failed: Visit = { ...visit, fault: { kind: 'invariant', error } };
+      return this.#variants.isDueToGuess(failed) ? [] : [failed];
+    };
+    return firstOfEach((await Promise.all(steps.map(failureIn))).flat(), 1, faultKey);
+  }
+
+  #verdictOn(visit: Visit): Promise<Error | undefined> {
+    const verdict =
+      this.#verdicts.get(visit) ?? awaitInvariants(visit.state as AnyMachineSnapshot, this.#model);
+    this.#verdicts.set(visit, verdict);
+    return verdict;
   }
 
   /** The shortest paths of each failure, and the shortest ones that have no placeholder in their last step or follow a setup. */

@@ -4,7 +4,8 @@ import type { AnyActor, AnyEventObject, AnyMachineSnapshot, AnyStateMachine } fr
 import { transitionIdOf } from '../../charts/chart.ts';
 import { isPromiseLogic } from '../explore/stubs.ts';
 import { EndlessStep, handlerOf, inertScope } from '../model-coverage.ts';
-import { checkInvariants, fieldsOf, type AnyModel } from '../model-paths.ts';
+import { checkInvariants } from '../invariants.ts';
+import { fieldsOf, type AnyModel } from '../model-paths.ts';
 import { pinned, type Moment } from '../pinned.ts';
 import type { Guess, Guesser, Spied } from './guesser.ts';
 import { learnFromAction, learnFromContext } from './shape.ts';

@@ -34,6 +34,18 @@ describe('waitForFlow', () => {
     expect(await waiting).toMatchObject({ title: 'awaited', steps: [ping] });
   });
 
+  it('awaits a predicate, misses no change meanwhile, and does not wait beyond its timeout', async () => {
+    const record = new FlowRecord().open('recovery', 'checked slowly');
+    const waiting = waitForFlow(async ({ id, outcome }) => {
+      if (id === record.id && outcome !== 'succeeded') record.setOutcome('succeeded');
+      return id === record.id && outcome === 'succeeded';
+    });
+    expect(await waiting).toMatchObject({ id: record.id, outcome: 'succeeded' });
+    await expect(waitForFlow(() => new Promise(() => {}), { timeoutMs: 1 })).rejects.toMatchObject({
+      code: 'MESH_ERR_INSPECT_FLOW_TIMED_OUT',
+    });
+  });
+
   it('rejects at its timeout, and when it is aborted', async () => {
     await expect(waitForFlow(() => false, { timeoutMs: 1 })).rejects.toMatchObject({
       code: 'MESH_ERR_INSPECT_FLOW_TIMED_OUT',

@@ -1,0 +1,66 @@
+/** Warns about the options of the test tools that have no effect, including the names of actors that do not exist. */
+import type { AnyStateMachine } from 'xstate';
+import { fields, type Fields } from '../../../machines/kernel/unknown-keys.ts';
+import { namedActorsIn } from '../../../supervisor/calls/call-policy.ts';
+import type { AnyChildSpec } from '../../../supervisor/child-spec.ts';
+import { nodesOf } from '../../../supervisor/durable/releases/chart.ts';
+import { UnknownFields } from '../../../supervisor/unknown-fields.ts';
+import { isMachine } from '../../../supervisor/xstate/shape.ts';
+import { checkOptions } from '../../system/check-options.ts';
+import { processLogger } from '../../system/process-logger.ts';
+import { effectName } from '../charts/chart.ts';
+
+/** A project may pass one model to all functions, so each accepts every option of `modelTests`. */
+const MODEL = fields(
+  'always events samples input id guess outputs errors snapshots serialize onThrow statesMax durable errorClasses casePer sendIgnored checkTimers sut',
+  { coverage: fields('file'), snapshot: fields('file omit') },
+);
+const EXPLORATION = fields(
+  'always atRest world crashes duplicates earlyTimers statesMax replay onProgress',
+  { events: fields('to event id isOptional when') },
+);
+
+const tableOf = (names: readonly string[]): Fields =>
+  Object.fromEntries(names.map((name) => [name, true]));
+
+/** Adds the child machines, at any depth. */
+export function withChildMachines(logics: readonly unknown[]): AnyStateMachine[] {
+  const found = new Set(logics.filter(isMachine));
+  for (const machine of found) {
+    const inline = nodesOf(machine).flatMap(({ config }) => config.invoke ?? []);
+    const named = namedActorsIn(machine).map(([, logic]) => logic);
+    for (const child of [...named, ...inline.map(({ src }) => src)].filter(isMachine))
+      found.add(child);
+  }
+  return [...found];
+}
+
+/** The names by which a model's samples are looked up. */
+const actorNamesIn = (machine: AnyStateMachine): string[] => [
+  ...Object.keys(machine.implementations.actors),
+  ...nodesOf(machine).flatMap(({ invoke, key }) => invoke.map((one) => effectName(one) ?? key)),
+];
+
+/** The ids of the invoked and spawned actors whose snapshots the machine handles. */
+const observedIdsIn = ({ events }: AnyStateMachine): string[] =>
+  events.flatMap((type) => /^xstate\.snapshot\.(.+)/.exec(String(type))?.[1] ?? []);
+
+/** Without `machines`, the names of actors are not checked. */
+export function checkModel(model: unknown, machines?: AnyStateMachine[]): void {
+  if (!machines) return checkOptions('a model', model, MODEL);
+  const actors = tableOf(machines.flatMap(actorNamesIn));
+  const snapshots = { ...actors, ...tableOf(machines.flatMap(observedIdsIn)) };
+  checkOptions('a model', model, { ...MODEL, outputs: actors, errors: actors, snapshots });
+}
+
+const logicsIn = (spec: AnyChildSpec): unknown[] =>
+  spec.type === 'supervisor' ? (spec.children ?? []).flatMap(logicsIn) : [spec.logic];
+
+export function checkExploration(root: AnyChildSpec, options: object): void {
+  new UnknownFields(processLogger).inSpec(root, '');
+  const machines = withChildMachines(logicsIn(root));
+  const namesOf = (kind: 'actors' | 'actions'): Fields =>
+    tableOf(machines.flatMap(({ implementations }) => Object.keys(implementations[kind])));
+  const stubs = { effects: namesOf('actors'), actions: namesOf('actions') };
+  checkOptions('exploreTree', options, { ...EXPLORATION, ...stubs });
+}
