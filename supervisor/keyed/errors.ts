@@ -5,7 +5,7 @@ export const CLUSTER_ERRORS = {
   MESH_ERR_CLUSTER_SETUP: {
     hint: 'See docs/actor-operations.md for the requirements of the journal.',
     explain:
-      'The journal cannot be used for keyed actors: the package `pg` is not installed, an option ' +
+      'The journal cannot be used for keyed actors: `journal` is empty, the package `pg` is not installed, an option ' +
       'is invalid, the database is not in UTF-8, the role lacks privileges, a client is connected to ' +
       'another database, a feature needs tables that the role may not add, or the target of an import is in use.',
   },
@@ -158,8 +158,8 @@ export const CLUSTER_ERRORS = {
     hint: "Raise the supervisor's `maxChildren`, or add processes.",
     explain:
       'A process has `maxChildren` actors awake, and none can sleep because all have work in ' +
-      'progress. Messages and timers for sleeping actors are delayed until one can. Timers already wait ' +
-      'when the actors that no message has woken take three quarters of the places.',
+      'progress. Messages and timers for sleeping actors are delayed until one can. Messages keep a ' +
+      'quarter of `maxChildren` in reserve, above the limit if timers and restarts have taken those places.',
   },
   MESH_ERR_CLUSTER_RECORD_LARGE: {
     hint: 'Set `resume.parts` to write only what changes, or store bulk data elsewhere.',

@@ -1,8 +1,8 @@
 /** Keeps background work and crashing actors from taking the places in memory that requests need. */
 import type { CrashCounts, LoadedActor } from './loaded-actor.ts';
 
-/** The share of `maxChildren` for the actors that no message has woken. */
-const BACKGROUND_SHARE = 3 / 4;
+/** Messages always have this share of `maxChildren`. If background work has taken it, they get it above the limit. */
+const RESERVED_SHARE = 1 / 4;
 /** About 20 MiB. An actor that is forgotten starts again with the shortest backoff. */
 const CRASHED_MAX = 100_000;
 
@@ -10,11 +10,14 @@ const CRASHED_MAX = 100_000;
 export class BackgroundPlaces {
   /** Whether this turn leaves the kind's timers and waiting calls in the store. */
   isBlocked = false;
+  /** How many actors may be awake after a message has woken one. `review` updates it. */
+  messageLimit: number;
   readonly #max: number;
   readonly #paths = new Set<string>();
 
   constructor(awakeMax: number) {
-    this.#max = Math.max(1, Math.floor(awakeMax * BACKGROUND_SHARE));
+    this.#max = awakeMax;
+    this.messageLimit = awakeMax;
   }
 
   get isFull(): boolean {
@@ -33,8 +36,10 @@ export class BackgroundPlaces {
 
   /** Frees the places of the actors that have done their work, once places get scarce. */
   review(isBusy: (path: string) => boolean): void {
-    if (this.#paths.size < this.#max / 2) return;
-    for (const path of this.#paths) if (!isBusy(path)) this.#paths.delete(path);
+    if (this.#paths.size >= this.#max / 2)
+      for (const path of this.#paths) if (!isBusy(path)) this.#paths.delete(path);
+    const reserve = Math.ceil(this.#max * RESERVED_SHARE);
+    this.messageLimit = Math.max(this.#max, this.#paths.size + reserve);
   }
 }
 

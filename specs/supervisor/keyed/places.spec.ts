@@ -1,4 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import { createMachine, fromCallback } from 'xstate';
+import { keyed, openJournal } from '../../../runtime/actors.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
+import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { HOUR, billing, fail, hang, startBilling } from '../../support/billing.ts';
 
 async function replyFrom(tree, key) {
@@ -16,14 +20,14 @@ describe('background work', () => {
     ['sleeping', 0],
     ['awake', 2 * HOUR],
   ])(
-    'leaves a quarter of the places free when the timers of %s actors fire',
+    'takes all places when the timers of %s actors fire, and a request still gets one',
     async (_, sleepAfterMs) => {
       const provider = Promise.withResolvers();
       const { attempts, logic } = billing(() => provider.promise);
       await using tree = await startBilling('keyed', { logic, sleepAfterMs, maxChildren: 8 });
       await tree.tell('subscribe', 20);
       await tree.advance(HOUR);
-      expect([attempts.length, await replyFrom(tree, 'customer')]).toEqual([6, 'items']);
+      expect([attempts.length, await replyFrom(tree, 'customer')]).toEqual([8, 'items']);
 
       provider.resolve();
       await tree.advance(1);
@@ -31,12 +35,55 @@ describe('background work', () => {
     },
   );
 
+  it.each([
+    [20, 18, 5],
+    [20, 20, 5],
+    [20, 10, 10],
+    [5, 5, 2],
+    [1, 1, 1],
+  ])(
+    'with maxChildren %i, resumes %i busy actors and leaves %i places to messages',
+    async (maxChildren, busy, places) => {
+      const connected = new Set();
+      const src = fromCallback(
+        ({ input }) => (connected.add(input), () => connected.delete(input)),
+      );
+      const logic = createMachine({
+        initial: 'off',
+        states: {
+          off: { on: { connect: 'on' } },
+          on: { invoke: { src, input: ({ self }) => self.id } },
+        },
+      });
+      const spec = { ...keyed({ id: 'device', logic }), maxChildren };
+      const journal = openJournal({ path: ':memory:', clock: systemClock });
+      async function connect(tree, prefix, count) {
+        for (let key = 0; key < count; key++) {
+          tree.send(`device/${prefix}${key}`, { type: 'connect' });
+          await tree.advance(1);
+        }
+      }
+      {
+        await using first = await startTestTree(spec, { journal });
+        await connect(first, 'old', busy);
+      }
+
+      await using tree = await startTestTree(spec, { journal });
+      await tree.advance(1000);
+      expect(connected.size).toBe(busy);
+      await connect(tree, 'new', maxChildren + 1);
+      expect(connected.size).toBe(busy + places);
+    },
+  );
+
   it('fires a postponed timer before a later message', async () => {
     const { attempts, logic } = billing(hang);
     await using tree = await startBilling('keyed', { logic, maxChildren: 4 });
-    await tree.tell('subscribe', 4);
+    await tree.tell('subscribe', 5);
     await tree.advance(2 * HOUR);
-    const last = ['1', '2', '3', '4'].find((key) => attempts.every(({ order }) => order !== key));
+    const last = ['1', '2', '3', '4', '5'].find((key) =>
+      attempts.every(({ order }) => order !== key),
+    );
 
     tree.send(`shop/order/${last}`, { type: 'cancel' });
     await tree.advance(1);
