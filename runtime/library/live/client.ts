@@ -4,6 +4,7 @@
  * @module client
  */
 import { matchesState, toObserver, type Observer, type Subscribable } from 'xstate';
+import { findUnknownKeys, ignoredKeyText } from '../../../machines/kernel/unknown-keys.ts';
 import type { LIVE_ERRORS } from './errors.ts';
 import {
   Feed,
@@ -102,11 +103,17 @@ export function connect<Of extends Exposed<unknown, unknown, unknown> = Exposed<
 ): RemoteActor<Types<Of>['event'], Types<Of>['view'], Types<Of>['state']>;
 export function connect(
   url: string,
-  { fetch: request = (...all) => fetch(...all), timeoutMs = 60_000 }: ConnectOptions = {},
+  options: ConnectOptions = {},
 ): RemoteActor<unknown, unknown, Chart> {
+  findUnknownKeys(options, { fetch: true, timeoutMs: true }, (key) =>
+    console.warn(ignoredKeyText(key, 'option of connect')),
+  );
+  const { fetch: request = (...all) => fetch(...all), timeoutMs = 60_000 } = options;
   const observers = new Set<Observer<RemoteSnapshot>>();
   /** Those who know that the ref is closed or refused. A refusal must end a `waitFor` too. */
   const completed = new WeakSet<object>();
+  /** Those whose own `complete` callback has run since the ref was last live. They wait for nothing. */
+  const finished = new WeakSet<object>();
   let feed: Feed | undefined;
   let shownState: unknown;
   let queue: Promise<unknown> = Promise.resolve();
@@ -125,8 +132,10 @@ export function connect(
       try {
         if (isNew && observers.has(observer)) observer.next?.(next);
         if (!next.refusal) completed.delete(observer);
+        if (next.connection === 'live') finished.delete(observer);
         if ((isOver() || next.refusal) && observers.has(observer) && !completed.has(observer)) {
           completed.add(observer);
+          if (observer.complete) finished.add(observer);
           observer.complete?.();
         }
       } catch (error) {
@@ -135,6 +144,11 @@ export function connect(
           throw error;
         });
       }
+    updateKeepAlive();
+  }
+
+  function updateKeepAlive(): void {
+    feed?.keepProcessAlive(Array.from(observers).some((observer) => !finished.has(observer)));
   }
 
   function noteUser(author: string | undefined): void {
@@ -170,12 +184,13 @@ export function connect(
         snapshot = { ...snapshot, connection: 'connecting', refusal: undefined };
       feed = new Feed(url, request, { onState, onDown });
     }
+    updateKeepAlive();
     // React unsubscribes and subscribes again within one turn, which should keep the stream.
     return { unsubscribe: () => void (observers.delete(observer) && setTimeout(disconnectIfIdle)) };
   };
 
   function disconnectIfIdle(): void {
-    if (observers.size > 0) return;
+    if (observers.size > 0) return updateKeepAlive();
     feed?.stop();
     feed = undefined;
     if (snapshot.connection === 'live') snapshot = { ...snapshot, connection: 'offline' };

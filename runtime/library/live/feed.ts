@@ -68,6 +68,7 @@ export class Feed implements Follower {
   #activeMs = 0;
   #failures = 0;
   #isRunning = false;
+  #keepsProcessAlive = true;
   #state: unknown;
   /** The digest of `#state`, if the last frame had one. */
   #digest = '';
@@ -111,6 +112,14 @@ export class Feed implements Follower {
       : this.#activeMs < receiptMs && (!this.#attempt || nowMs - this.#activeMs >= STALL_MS);
     this.#rev = Math.max(this.#rev, rev);
     if (isOverdue) this.restart();
+  }
+
+  /** Sets whether a Node process stays alive for the next request. A browser's timers have no such methods. */
+  keepProcessAlive(isWanted: boolean): void {
+    this.#keepsProcessAlive = isWanted;
+    const timer = this.#timer as { ref?(): void; unref?(): void } | undefined;
+    if (isWanted) timer?.ref?.();
+    else timer?.unref?.();
   }
 
   stop(): void {
@@ -219,6 +228,7 @@ export class Feed implements Follower {
   #after(ms: number, work: () => void): void {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(work, Math.max(0, ms));
+    this.keepProcessAlive(this.#keepsProcessAlive);
   }
 
   #answered(): void {

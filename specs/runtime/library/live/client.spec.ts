@@ -6,6 +6,7 @@ import { waitFor } from 'xstate';
 import { connect } from '../../../../runtime/library/live/client.ts';
 import { startRooms } from '../../../support/keyed/rooms.ts';
 import { until } from '../../../support/until.ts';
+import { runScript } from '../../../support/script.ts';
 
 const add = (n) => ({ type: 'add', n });
 const connectionOf = (ref) => ref.getSnapshot().connection;
@@ -285,4 +286,57 @@ it('shows a finished actor as the next user may see it after `reconnect`', async
   user = undefined;
   ref.reconnect();
   await until(() => connectionOf(ref) === 'refused');
+});
+
+describe('a Node script whose ref is refused', { tags: ['slow'] }, () => {
+  /** The statuses answer its requests in turn. After the last one, the script reports that it was kept alive. */
+  async function endOf(body, statuses = [403, 403]) {
+    const { code, stdout } = await runScript(`
+      import { connect } from 'mycelium-mesh/client';
+      const statuses = ${JSON.stringify(statuses)};
+      const fetch = async () => {
+        const status = statuses.shift();
+        if (statuses.length === 0) (console.log('kept alive'), process.exit());
+        if (status !== 200) return new Response('{}', { status });
+        return new Response('data: {"rev":1,"state":{}}\\n\\n', { headers: { 'content-type': 'text/event-stream' } });
+      };
+      const ref = connect('http://localhost/1', { fetch });
+      const complete = () => {};
+      ${body}`);
+    return code === 0 && (stdout.trim() || 'exits');
+  }
+  /** Keeps the script alive until its ref has this connection. */
+  const busyUntil = (connection) =>
+    `const busy = setInterval(() => ref.getSnapshot().connection === '${connection}' && clearInterval(busy), 5);`;
+
+  it.concurrent.each([
+    ['its only observer has completed', 'exits', 'ref.subscribe({ complete });'],
+    ['`complete` is the third argument', 'exits', 'ref.subscribe(() => {}, undefined, complete);'],
+    ['its observer has no `complete`', 'kept alive', 'ref.subscribe(() => {});'],
+    ['one of two has none', 'kept alive', 'ref.subscribe({ complete }); ref.subscribe({});'],
+    [
+      'that one has left',
+      'exits',
+      'ref.subscribe({ complete }); const other = ref.subscribe(() => other.unsubscribe());',
+    ],
+    [
+      'one without it joins later',
+      'kept alive',
+      'ref.subscribe({ complete: () => setTimeout(() => ref.subscribe({})) });',
+    ],
+    [
+      'the server is down afterwards',
+      'exits',
+      `ref.subscribe({ complete }); ${busyUntil('offline')}`,
+      [403, 503, 503],
+    ],
+    [
+      'it was admitted afterwards',
+      'kept alive',
+      `ref.subscribe({ complete }); ${busyUntil('live')}`,
+      [403, 200, 200],
+    ],
+  ])('if %s: %s', async (_, expected, body, statuses) => {
+    expect(await endOf(body, statuses)).toBe(expected);
+  });
 });
