@@ -1,3 +1,4 @@
+import { hasKeyed } from '../../supervisor/child-spec.ts';
 import { checkedTree } from '../../supervisor/create-tree.ts';
 import type {
   CheckedSpec,
@@ -9,6 +10,7 @@ import type {
   TreeOptions,
   TreeSpec,
 } from '../../supervisor/index.ts';
+import { clusterError } from '../../supervisor/keyed/errors.ts';
 import { UnknownFields } from '../../supervisor/unknown-fields.ts';
 import { interceptStart } from '../../supervisor/start-hook.ts';
 import { inspectError } from './inspector/errors.ts';
@@ -46,7 +48,7 @@ export interface Inspected {
  *
  * Rejects with MESH_ERR_SUPERVISOR_SPEC_INVALID before anything starts, or with
  * MESH_ERR_SUPERVISOR_START_FAILED after stopping the children that had already started. With
- * `journal`, it can also reject with the errors of `openJournal`; with `inspect`, with
+ * `journal`, it can also reject with MESH_ERR_CLUSTER_SETUP or the errors of `openJournal`; with `inspect`, with
  * MESH_ERR_INSPECT_PORT or MESH_ERR_INSPECT_PAGE. In a browser, a journal, the inspector server,
  * keyed actors and tracing reject with MESH_ERR_SUPERVISOR_RUNTIME_UNSUPPORTED.
  *
@@ -90,6 +92,8 @@ export async function startTree<const Spec extends TreeSpec>(
   const inspectorOptions = inspect === true ? {} : !isObserver(inspect) && inspect;
   new UnknownFields(logger).inOptions({ ...options, inspect: inspectorOptions }, START_FIELDS);
 
+  if ('journal' in options && !options.journal) refuseIfDeployed(root, options.checkRelease);
+
   // In a bundle, this module has a different file name or no URL at all.
   if (inspectorOptions && !/\/start-tree\.[jt]s/.test(import.meta.url))
     throw inspectError(
@@ -113,6 +117,18 @@ export async function startTree<const Spec extends TreeSpec>(
   if (inspectorOptions) await inspectTree(tree, inspectorOptions, logger);
   // `TreeOf` only narrows the types. At run time the tree accepts any path.
   return tree as TreeOf<Spec>;
+}
+
+/** For a `journal` that is set to nothing, such as an unset variable. Keyed actors would acknowledge events and lose them. */
+function refuseIfDeployed(root: SupervisorSpec, checkRelease = false): void {
+  const { MESH_INSTANCE: instance, NODE_ENV: environment } = process.env;
+  const isDeployed = checkRelease || Boolean(instance) || environment === 'production';
+  if (isDeployed && hasKeyed(root))
+    throw clusterError(
+      'MESH_ERR_CLUSTER_SETUP',
+      `The option \`journal\` of ${root.id} is undefined or empty, so its keyed actors would lose their state at the next restart. Set it to a file or a PostgreSQL URL, or to ':memory:' if that loss is intended.`,
+      { hint: 'If the value comes from an environment variable, set that variable.' },
+    );
 }
 
 /** Starts the inspector, and stops the tree if that fails. */
@@ -141,7 +157,7 @@ async function startWithJournal(
   }: Omit<StartTreeOptions, 'inspect' | 'logger'> &
     Pick<TreeOptions, 'inspect'> & { readonly logger: Logger },
 ): Promise<Tree> {
-  if (journal === undefined) {
+  if (journal === undefined || journal === '') {
     const tree = await startSystemTree(spec, options);
     warnIfDurable(spec, options.logger);
     return tree;

@@ -1,7 +1,7 @@
 /** @module-tag slow */
 import { assign, createMachine, fromPromise } from 'xstate';
-import { afterEach, describe, expect, it, vi } from 'vitest';
-import { startTree } from '../../../runtime/index.ts';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { keyed, startTree } from '../../../runtime/index.ts';
 import { plainPage } from '../../support/inspector/inspector-world.ts';
 import { bearer, redeem, sessionOf } from '../../support/inspector/session.ts';
 import { eventually } from '../../support/until.ts';
@@ -14,7 +14,7 @@ import { runScript } from '../../support/script.ts';
 async function program(body: string) {
   const { code, stdout, stderr } = await runScript(`
     import { emit, fromCallback, fromPromise, setup } from 'xstate';
-    import { startTree } from 'mycelium-mesh';
+    import { keyed, startTree } from 'mycelium-mesh';
     const until = async (holds) => {
       for (let turn = 0; turn < 2000 && !holds(); turn++) await new Promise((r) => setTimeout(r, 1));
     };
@@ -378,5 +378,50 @@ describe('a tree under fake timers', () => {
     await vi.advanceTimersByTimeAsync(60_000);
     expect(tree.snapshotOf('top/a')).toMatchObject({ value: 'off', context: { count: 5_000 } });
     await tree.stop();
+  });
+});
+
+describe('a tree whose `journal` is set to nothing', () => {
+  const logic = createMachine({});
+  const orders = { id: 'shop', children: [keyed({ id: 'order', logic })] };
+  const plain = { id: 'shop', children: [{ id: 'order', logic, resume: 'snapshot' }] };
+  const DEPLOYED = [
+    ['under mesh', { MESH_INSTANCE: 'shop-1' }, {}],
+    ['in production', { NODE_ENV: 'production' }, {}],
+    ['with checkRelease', {}, { checkRelease: true }],
+  ];
+  afterEach(() => void vi.unstubAllEnvs());
+
+  async function warningsOf(tree, options) {
+    const warnings = [];
+    await (
+      await startTree(tree, { ...options, logger: ({ message }) => warnings.push(message) })
+    ).stop();
+    return warnings;
+  }
+  const noJournal = [expect.stringContaining('no `journal`')];
+
+  describe.each(DEPLOYED)('%s', (_, variables, options) => {
+    beforeEach(() => Object.entries(variables).forEach(([name, value]) => vi.stubEnv(name, value)));
+
+    it.each([undefined, ''])('refuses keyed actors with %j', async (journal) => {
+      await expect(startTree(orders, { ...options, journal })).rejects.toMatchObject({
+        code: 'MESH_ERR_CLUSTER_SETUP',
+        message: expect.stringContaining("':memory:'"),
+      });
+    });
+
+    it('starts them in memory on request, and warns if the option is absent', async () => {
+      expect(await warningsOf(orders, { ...options, journal: ':memory:' })).toEqual([]);
+      expect(await warningsOf(orders, options)).toEqual(noJournal);
+    });
+
+    it.each([undefined, ''])('only warns without keyed actors, with %j', async (journal) => {
+      expect(await warningsOf(plain, { ...options, journal })).toEqual(noJournal);
+    });
+  });
+
+  it.each([undefined, ''])('only warns during development, with %j', async (journal) => {
+    expect(await warningsOf(orders, { journal })).toEqual(noJournal);
   });
 });
