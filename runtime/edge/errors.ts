@@ -120,7 +120,7 @@ export const EDGE_ERRORS = {
     status: 403,
     hint: 'Add the address to `edge.allowFrom`. `mesh logs APP --access` shows the address that the proxy saw.',
     explain:
-      "The client's address is not in `edge.allowFrom` of the app's manifest. The request was not forwarded.",
+      "The client's address is not in `edge.allowFrom` of the app's manifest. While `trusted_proxies` is not set, the address in each forwarding header from a local proxy, such as X-Real-IP, must be allowed too. The request was not forwarded.",
   },
   MESH_ERR_EDGE_RATE_LIMIT: {
     status: 429,

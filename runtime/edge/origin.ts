@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { BlockList, isIP } from 'node:net';
 import { urlHost } from './listen-address.ts';
-import { flatten, isHost } from './wire/fields.ts';
+import { ADDRESS_HEADERS, flatten, isHost } from './wire/fields.ts';
 import type { RequestHead } from './wire/request-head.ts';
 
 /** The prefix of IPv4-mapped addresses on a dual-stack socket. */
@@ -87,6 +87,7 @@ export class Origin {
   readonly #lines: string;
   #isTrusted: boolean | null = null;
   #lastRead: { readonly lines: string; readonly info: ForwardedInfo } | null = null;
+  #lastReported: { readonly lines: string; readonly clients: readonly string[] } | null = null;
   /**
    * Cached from the last request, because requests on one connection usually have the same headers.
    */
@@ -112,6 +113,24 @@ export class Origin {
     return fields.forwarded === '' || !this.isTrusted
       ? this.address
       : this.#read(fields.forwarded).address;
+  }
+
+  /**
+   * Returns the client's address according to each forwarding header of a trusted proxy, with '' for
+   * an unreadable one. A proxy sets some of these headers, and passes on the client's for the rest.
+   */
+  reportedIn({ fields }: RequestHead): readonly string[] {
+    const trusted = this.#trusted;
+    if (trusted === null || !this.isTrusted) return [];
+    const lines = fields.forwarded + fields.clientAddresses + fields.underscored;
+    if (this.#lastReported?.lines !== lines) {
+      const clients = chainsIn(lines).map((chain) => {
+        const client = chain.findLast((hop) => !isListed(trusted, addressIn(hop) ?? ''));
+        return addressIn(client ?? chain[0] ?? '') ?? '';
+      });
+      this.#lastReported = { lines, clients };
+    }
+    return this.#lastReported.clients;
   }
 
   /** Returns the path prefix that a trusted proxy stripped, or ''. */
@@ -222,6 +241,22 @@ export class Origin {
     }
     return client;
   }
+}
+
+/** The values of `for` in a `Forwarded` header (RFC 7239 §5.2). */
+const FOR_VALUES = /(?<=(?:^|[,;])[ \t]*for=)[^,;]*/gi;
+
+/** Returns the addresses in each header that reports them, from the client to the last proxy. */
+function chainsIn(lines: string): string[][] {
+  const chains = new Map<string | number, string>();
+  for (const { 1: name = '', 2: value = '', index } of lines.matchAll(/^(.+?): (.*)$/gm)) {
+    if (!ADDRESS_HEADERS.has(name.toLowerCase().replaceAll('_', '-'))) continue;
+    const hops = name === 'forwarded' ? value.match(FOR_VALUES)?.join() : value;
+    // Proxies append to these two lists. Of any other repeated header, each line may be the proxy's.
+    const key = name === 'forwarded' || name === 'x-forwarded-for' ? name : index;
+    if (hops !== undefined) chains.set(key, chains.has(key) ? `${chains.get(key)},${hops}` : hops);
+  }
+  return Array.from(chains.values(), (list) => list.split(','));
 }
 
 /** Parses `1.2.3.4`, `1.2.3.4:5`, `::1` or `[::1]:5`, which `Forwarded` may put in quotes. */

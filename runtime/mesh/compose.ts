@@ -193,6 +193,8 @@ export interface MeshParts {
   readonly identities: MeshIdentities | undefined;
   /** The host name of the team dashboard, if it is enabled. */
   readonly pageHost: string | undefined;
+  /** Undefined if they have their default. */
+  readonly trustedProxies: readonly string[] | undefined;
   /** Undefined until the edge is listening. */
   readonly edge: () => Edge | undefined;
   /** Lets the edge keep serving after the fabric is closed. */
@@ -527,6 +529,7 @@ export async function composeMesh(
     coordinator,
     identities,
     pageHost: options.edge?.pageHost,
+    trustedProxies: options.edge?.trustedProxies,
     ...edgeOfMesh,
   };
 

@@ -61,6 +61,7 @@ const NEEDS = {
     missing: 'this clone has no earlier release (git fetch --unshallow --tags)',
   },
   bwrap: program('bwrap'),
+  caddy: program('caddy'),
   'control groups': {
     isHere: () => findControlGroups() !== null,
     missing:

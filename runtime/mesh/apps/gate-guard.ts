@@ -32,6 +32,15 @@ export async function refuseOpening(mesh: MeshParts, request: Request, next: Spo
   refuseWider(request, isLostGate ? UNKNOWN_GATE : current?.edge, next.edge);
 }
 
+/** The edge cannot tell a local proxy that reports its client from one that passes on forged headers. */
+export function trustWarnings({ trustedProxies }: MeshParts, app: string, { edge }: SporeManifest) {
+  if (!edge?.allowFrom || trustedProxies !== undefined) return [];
+  return [
+    `${app} has edge.allowFrom, but trusted_proxies is not set. If a proxy or tunnel on this server does not report the client's address, visitors can forge one. ` +
+      'In mesh.toml, set trusted_proxies to "127.0.0.1, ::1" if a local proxy sets X-Forwarded-For, or else to "none".',
+  ];
+}
+
 function refuseWider({ app, rollbackTo }: Request, current?: WrittenGate, next?: WrittenGate) {
   const widened = widenedField(current, next);
   if (rollbackTo !== undefined && widened)

@@ -46,7 +46,7 @@ import { refuseFullDisks } from '../server-api/server-views.ts';
 import { instanceRows, progressOf, unknownApp, viewOf } from './mesh-view.ts';
 import { release } from '../jobs/one-offs.ts';
 import { authorizeChange, type NextVersion } from './authorize-change.ts';
-import { refuseOpening } from './gate-guard.ts';
+import { refuseOpening, trustWarnings } from './gate-guard.ts';
 import { pruneVersions } from './orphans.ts';
 import { refuseDashboardHost } from '../login/dashboard-host.ts';
 import { packageOfProcess, processesFor, processesOf, tiesFor, twinOf } from './processes.ts';
@@ -176,6 +176,7 @@ async function checkAndPublish(mesh: MeshParts, request: Draft, counts: Counts):
     ports.warn('removing the files of old versions', error),
   );
   const warnings = [...rescued.warnings, ...(others?.warnings ?? []), ...unfinished];
+  if (counts !== null) warnings.push(...trustWarnings(mesh, request.app, manifest));
   return {
     ...plan,
     ...(warnings.length > 0 && { warnings }),

@@ -110,6 +110,7 @@ function openEdge(parts: EdgeParts, { port, accessLog, processOf }: OpenedWith):
   const { clock, warn } = ports;
   const ofEach = {
     limits: shareOf(unlimited(limits), processes),
+    isTrustDefault: settings.trustedProxies === undefined,
     proxyProtocol: settings.proxyProtocol ?? false,
     hstsSeconds: settings.hstsSeconds ?? 0,
     spoolFolder: paths.home,

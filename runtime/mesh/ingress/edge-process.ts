@@ -16,7 +16,10 @@ import { relayedBy, type Relay } from './edge-relay.ts';
 
 type Copied = 'hstsSeconds' | 'limits' | 'pagesFolder' | 'port' | 'proxyProtocol' | 'spoolFolder';
 
-export interface EdgeProcessOptions extends Pick<EdgeOptions, Copied | 'sockets'> {
+export interface EdgeProcessOptions extends Pick<
+  EdgeOptions,
+  Copied | 'isTrustDefault' | 'sockets'
+> {
   readonly allowedHosts: readonly string[];
   readonly trustedProxies: readonly string[];
   /** Null if the edge does not serve TLS. */

@@ -1,15 +1,12 @@
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { nginxConfig } from '../../../runtime/cli/commands/setup/setup.ts';
 import { LOOPBACK, addressList } from '../../../runtime/edge/origin.ts';
 import { blocksOf } from '../../support/docs/markdown.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
 import { needs } from '../../support/needs.ts';
-import { scratch } from '../../support/scratch.ts';
-import { until } from '../../support/until.ts';
 import { RawClient, getAt, startEdge } from './edge-world.ts';
+import { startNginx } from './front-proxies.ts';
 
 const linesIn = (page: string): string =>
   blocksOf(readFileSync(new URL(`../../../${page}`, import.meta.url), 'utf8')).find(({ text }) =>
@@ -28,7 +25,6 @@ describe('the edge behind nginx', () => {
     'routes requests, uploads and WebSockets, and finds the client, with the documented configuration',
     needs('nginx'),
     async () => {
-      using dir = scratch();
       await using world = await startEdge({}, { trustedProxies: addressList(LOOPBACK) });
       const { target, server: shop } = await world.http((request, response) => {
         request.resume().on('end', () => response.end(JSON.stringify(request.rawHeaders)));
@@ -43,32 +39,18 @@ describe('the edge behind nginx', () => {
       const server = linesIn('docs/domains.md')
         .replace('listen 80', `listen 127.0.0.1:${front}`)
         .replace(':8080', `:${world.port}`);
-      const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
-        .map((name) => `${name}_temp_path ${dir.file(name)};`)
-        .join('\n');
-      writeFileSync(
-        dir.file('nginx.conf'),
-        `daemon off; pid ${dir.file('pid')}; error_log stderr; events {}
-      http { access_log off; ${temporary} ${server} }`,
-      );
-      const nginx = spawn('nginx', ['-c', dir.file('nginx.conf')], { stdio: 'ignore' });
-      try {
-        const ask = () =>
-          new RawClient(front, '127.0.0.2').send(getAt('shop.example.com')).closed();
-        await until(async () => (await ask()) !== '', 'nginx');
-        const reply = await ask();
-        expect(reply).toContain('"Host","shop.example.com"');
-        expect(reply).toContain('"X-Forwarded-For","127.0.0.2","X-Forwarded-Proto","http"');
-        const host = 'HTTP/1.1\r\nHost: shop.example.com\r\n';
-        const upload = `POST / ${host}Connection: close\r\nContent-Length: 2000000\r\n\r\n`;
-        const stored = await new RawClient(front).send(upload + 'x'.repeat(2e6)).closed();
-        expect(stored).toContain('"Content-Length","2000000"');
-        const upgrade = `GET / ${host}Connection: upgrade\r\nUpgrade: websocket\r\n\r\n`;
-        expect(await new RawClient(front).send(upgrade).closed()).toMatch(/^HTTP\/1.1 101 /);
-      } finally {
-        nginx.kill();
-        await once(nginx, 'exit');
-      }
+      await using _ = await startNginx(server, front);
+      const reply = await new RawClient(front, '127.0.0.2')
+        .send(getAt('shop.example.com'))
+        .closed();
+      expect(reply).toContain('"Host","shop.example.com"');
+      expect(reply).toContain('"X-Forwarded-For","127.0.0.2","X-Forwarded-Proto","http"');
+      const host = 'HTTP/1.1\r\nHost: shop.example.com\r\n';
+      const upload = `POST / ${host}Connection: close\r\nContent-Length: 2000000\r\n\r\n`;
+      const stored = await new RawClient(front).send(upload + 'x'.repeat(2e6)).closed();
+      expect(stored).toContain('"Content-Length","2000000"');
+      const upgrade = `GET / ${host}Connection: upgrade\r\nUpgrade: websocket\r\n\r\n`;
+      expect(await new RawClient(front).send(upgrade).closed()).toMatch(/^HTTP\/1.1 101 /);
     },
   );
 });
