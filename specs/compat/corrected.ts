@@ -50,4 +50,13 @@ export const CORRECTED: readonly Correction[] = [
     reason:
       'A damaged record or repeated crashes reset the actor, which lost acknowledged events. It is now suspended.',
   },
+  {
+    release: 'b6597f08',
+    file: 'specs/deep/keyed/managed.spec.ts',
+    results: [
+      'a server with a self-signed certificate > accepts sslmode=require with one warning, and loses all connections of an idle process',
+    ],
+    reason:
+      "The warning about an unverified server bypassed the tree's logger, so it was missing from the application's log.",
+  },
 ];

@@ -16,6 +16,8 @@ import { scratch } from './scratch.ts';
 
 /** Debian keeps the programs of the server out of `PATH`. */
 export const initdb = programOnPath('initdb') ?? globSync('/usr/lib/postgresql/*/bin/initdb')[0];
+/** The program itself, because Debian's wrapper takes longer than a connection. */
+export const psql = initdb && join(dirname(realpathSync(initdb)), 'psql');
 
 const idOfNobody = (flag: string) => Number(execFileSync('id', [flag, 'nobody']));
 

@@ -51,8 +51,12 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
   [/^ERR_TLS_CERT_ALTNAME/, "Use a host name that is in the server's certificate."],
   [/^CERT_HAS_EXPIRED/, "Renew the server's certificate, and check this computer's clock."],
   [
+    /^CERT_REVOKED|CRL/,
+    "Check the server's certificate, and the lists in sslcrl, PGSSLCRL or ~/.postgresql/root.crl.",
+  ],
+  [
     /certificate/,
-    "Add sslrootcert=FILE to the URL, with the CA certificate of the database's provider.",
+    "Add sslrootcert=FILE to the URL, with the CA certificate of the database's provider. It replaces PGSSLROOTCERT and ~/.postgresql/root.crt.",
   ],
   [/^(ENOENT|EACCES).*, open /, 'Check that the file exists, and that this user may open it.'],
   [/ENOTFOUND|EAI_AGAIN/, 'Check the host name in the URL, and DNS.'],

@@ -163,7 +163,7 @@ export class AppActors {
       method,
       args,
       schema: given.schema ?? announced.schema,
-      url: usesUrl ? await this.#urlOf(plan, announced.variable) : undefined,
+      ...(usesUrl && (await this.#databaseOf(plan, announced.variable))),
       mayLock: (await fabric.endpoints(app)).length === 0 && (!isPolled || plan.intent === 'stop'),
       rights: { user: appUser(ports.homeId, dataNameOf(plan)), hidden: hiddenFromApps(paths) },
       ...(file !== undefined && (await this.#inVolume(plan, file))),
@@ -174,13 +174,12 @@ export class AppActors {
     return this.#readers.ask(app, { ...call, mayLock }, isPolled ? POLLED : COMMAND);
   }
 
-  async #urlOf({ app, restart, digest }: Plan, variable = 'DATABASE_URL'): Promise<string> {
+  async #databaseOf({ app, restart, digest }: Plan, variable = 'DATABASE_URL') {
     const { fabric, secrets, services, earlier, repo } = this.#mesh;
     const { runtime, image } = await repo.manifest(digest);
     const variables = createVariables(fabric, secrets, { services, earlier });
-    const url = { ...runtime.env, ...(await variables.of({ app, restart, instance: '' })) }[
-      variable
-    ];
+    const all = { ...runtime.env, ...(await variables.of({ app, restart, instance: '' })) };
+    const url = all[variable];
     if (!/^postgres(?:ql)?:\/\//i.test(String(url)))
       throw noJournal(
         `The mesh knows no journal of ${app}: its variable ${variable} has no PostgreSQL URL.`,
@@ -188,9 +187,11 @@ export class AppActors {
     // An image reaches a linked database at an address that exists only in its container.
     const [link, other] =
       Object.entries(image?.links ?? {}).find(([one]) => URL.parse(`${url}`)?.host === one) ?? [];
-    return other
+    const reachable = other
       ? `${url}`.replace(`${link}`, `127.0.0.1:${await services.portOf(other, '')}`)
       : `${url}`;
+    const env = Object.fromEntries(Object.entries(all).filter(([name]) => TLS_VARIABLE.test(name)));
+    return { url: reachable, env };
   }
 
   /** Only the reader resolves `file`, in a sandbox that shows nothing else of any app. */
@@ -215,6 +216,9 @@ export class AppActors {
 const problemOf = (app: string, kind: ActorsProblem['kind'], text: string): ActorsProblem => {
   return { app, kind, text, command: `mesh cluster ls --app ${app}` };
 };
+
+/** The reader sends the app's password, so it must verify the server as the app does. */
+const TLS_VARIABLE = /^PG(?:SSL(?:MODE|ROOTCERT|CRL|CRLDIR)|REQUIRESSL)$/;
 
 const NO_JOURNAL_HINT =
   'Pass DATABASE_URL, or a file in MESH_DATA_DIR, as the `journal` of `startTree`.';

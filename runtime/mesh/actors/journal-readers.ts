@@ -25,6 +25,8 @@ export interface ReaderCall {
   readonly method: string;
   readonly args: readonly unknown[];
   readonly url?: string | undefined;
+  /** The app's variables that configure TLS for `url`. */
+  readonly env?: Readonly<Record<string, string>>;
   readonly schema?: string | undefined;
   /** The SQLite journal, relative to `volume`. */
   readonly file?: string | undefined;
@@ -52,10 +54,10 @@ export class JournalReaders {
 
   /** Rejects with the reader's error, or with MESH_ERR_CLUSTER_UNAVAILABLE. */
   async ask(app: string, call: ReaderCall, limits: Limits): Promise<unknown> {
-    const { rights, volume } = call;
+    const { rights, volume, env } = call;
     const folders: { volume?: string } = volume === undefined ? {} : { volume };
     const { wrapper, seen } = await confine(rights, folders, [process.execPath, CODE]);
-    const reader = this.#take(app, wrapper, JSON.stringify([wrapper, rights, volume]));
+    const reader = this.#take(app, wrapper, JSON.stringify([wrapper, rights, volume, env]), env);
     const line = await exchange(this.#clock, reader, JSON.stringify({ ...call, ...seen }), limits);
     if (typeof line !== 'string') {
       this.#end(reader);
@@ -72,7 +74,7 @@ export class JournalReaders {
     for (const reader of this.#all.keys()) this.#end(reader);
   }
 
-  #take(app: string, wrapper: readonly string[], key: string): Reader {
+  #take(app: string, wrapper: readonly string[], key: string, ofApp: ReaderCall['env']): Reader {
     const own = [...this.#all].filter(([, state]) => state.app === app);
     const [free, state] = own.find(([, one]) => one.idle !== undefined && one.key === key) ?? [];
     if (state?.idle !== undefined) this.#clock.clearTimeout(state.idle);
@@ -84,7 +86,8 @@ export class JournalReaders {
       `--max-old-space-size=${HEAP_MB}`,
       PROGRAM,
     ];
-    const env = { PATH: process.env['PATH'] ?? '' };
+    // The ~/.postgresql of the mesh's user does not apply to an app.
+    const env = { ...ofApp, HOME: '/', PATH: process.env['PATH'] ?? '' };
     const reader = free ?? spawn(file, args, { env, cwd: '/', stdio: ['pipe', 'pipe', 'ignore'] });
     if (!free) {
       // `close` follows an error, and fails the exchange.

@@ -3,10 +3,6 @@ import { execa } from 'execa';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { postgresJournal, startTree } from '../../../runtime/index.ts';
-import {
-  negotiateTls,
-  withTlsMode,
-} from '../../../runtime/library/storage/postgres/tls.postgres.ts';
 import { itemsOf, shopOf } from '../../support/keyed/shop.ts';
 import { needs } from '../../support/needs.ts';
 import { startPostgres, unprivileged } from '../../support/postgres.ts';
@@ -17,10 +13,10 @@ describe('a server with a self-signed certificate', needs('postgres', 'openssl')
   const stack = new AsyncDisposableStack();
   let server;
   let folder;
-  const start = (url, idleMs?) =>
+  const start = (url, idleMs?, logger = () => {}) =>
     startTree(shopOf({ keyed: { sleepAfterMs: 0 } }), {
       journal: postgresJournal({ url, idleMs }),
-      logger: () => {},
+      logger,
     });
 
   beforeAll(async () => {
@@ -40,22 +36,28 @@ describe('a server with a self-signed certificate', needs('postgres', 'openssl')
   afterAll(() => stack.disposeAsync());
 
   it('accepts sslmode=require with one warning, and loses all connections of an idle process', async () => {
-    using warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    using emitWarning = vi.spyOn(process, 'emitWarning');
+    const logger = vi.fn();
     const admin = stack.adopt(new pg.Pool({ connectionString: server.url }), () => admin.end());
     const sql = `SELECT DISTINCT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name = 'mycelium'`;
-    const tree = stack.adopt(await start(`${server.url}?sslmode=require`, 500), () => tree.stop());
+    const tree = stack.adopt(await start(`${server.url}?sslmode=require`, 500, logger), () =>
+      tree.stop(),
+    );
     await itemsOf(tree, 'shop/order/1');
     expect((await admin.query(sql)).rows).toEqual([{ ssl: true }]);
 
     await until(async () => (await admin.query(sql)).rows.length === 0);
     expect(await itemsOf(tree, 'shop/order/1')).toEqual([]);
-    expect(warn.mock.calls).toEqual([[expect.stringContaining('not verified')]]);
+    const warnings = logger.mock.calls.flat().filter(({ level }) => level === 'warn');
+    expect(warnings).toMatchObject([{ message: expect.stringContaining('not verified') }]);
+    expect(emitWarning).not.toHaveBeenCalled();
   });
 
   it.each([
     ['sslrootcert', (url) => `${url}?sslmode=verify-full`],
     ['sslrootcert', (url) => `${url}?sslmode=require&sslrootcert=${folder.file('other.pem')}`],
     ['host name', (url) => `${url}?sslmode=verify-full&sslrootcert=${folder.file('own.pem')}`],
+    ['sslcrl', (url) => `${url}?sslmode=verify-full&sslcrl=${folder.file('own.pem')}`],
     ['Create the database', (url) => `${url}2`],
     ['role exists', (url) => url.replace('mesh@', 'nobody@')],
   ])('refuses a wrong URL with a hint that mentions: %s', async (term, change) => {
@@ -65,12 +67,4 @@ describe('a server with a self-signed certificate', needs('postgres', 'openssl')
       hint: expect.stringContaining(term),
     });
   });
-});
-
-it('a server that was verified once is always verified', async () => {
-  const server = { host: 'db', url: 'postgres://db?sslmode=require' };
-  const error = Object.assign(new Error(), { code: 'DEPTH_ZERO_SELF_SIGNED_CERT' });
-  await negotiateTls(server, async () => {});
-  await expect(negotiateTls(server, () => Promise.reject(error))).rejects.toBe(error);
-  expect(withTlsMode(server.url)).toContain('verify-full');
 });

@@ -64,8 +64,10 @@ export async function openKeyedTree(
       owns,
       watchExit,
       replaces: owns && name !== undefined,
-      open: async () =>
-        (store = await (await import('../postgres/store.postgres.ts')).openPostgresStore(postgres)),
+      async open() {
+        const { openPostgresStore } = await import('../postgres/store.postgres.ts');
+        return (store = await openPostgresStore(postgres, logger && { logger }));
+      },
     });
     announceJournal(postgres);
     return shared;

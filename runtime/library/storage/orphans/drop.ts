@@ -45,9 +45,13 @@ export async function dropInSqlite(db: Database, kind: string): Promise<void> {
   db.transaction(() => UNREGISTER.forEach(run));
 }
 
-export async function dropInPostgres({ url, schema }: PostgresJournal, kind: string) {
+export async function dropInPostgres(
+  { url, schema }: PostgresJournal,
+  kind: string,
+  logger?: Logger,
+) {
   const { connectTo } = await import('../postgres/connections.postgres.ts');
-  const connections = await connectTo(url, schema);
+  const connections = await connectTo(url, schema, logger && { logger });
   const deletes = async (sql: string): Promise<boolean> => {
     const any = `WITH deleted AS (${sql} RETURNING 1) SELECT FROM deleted LIMIT 1`;
     return (await connections.writeSlowly(any, kind)).length > 0;

@@ -64,7 +64,7 @@ export async function startOnPostgres(
     const drop = async (): Promise<void> => {
       // A process whose lease has expired could otherwise still commit.
       await store.evict();
-      await dropInPostgres(postgres, path);
+      await dropInPostgres(postgres, path, options.logger);
       logDropped(options.logger, path);
     };
     const isUnused = async () =>

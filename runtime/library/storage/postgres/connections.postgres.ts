@@ -10,7 +10,8 @@ import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts
 import { DatabaseFailure, STATEMENT_TIMEOUT } from '../../../../supervisor/keyed/database-hints.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import { systemClock } from '../../../system/clock.system.ts';
-import { negotiateTls, withTlsMode } from './tls.postgres.ts';
+import { processLogger } from '../../../system/process-logger.ts';
+import { negotiateTls, secure, withTlsMode } from './tls.postgres.ts';
 import { parseConnectionUrl } from './url.postgres.ts';
 
 /**
@@ -96,9 +97,9 @@ const backendPidOf = (client: PoolClient): unknown => (client as { processID?: n
 export async function connectTo(
   url: string,
   schema: string,
-  { acceptsStandby = false, statementMs = STATEMENT_MS } = {},
+  { acceptsStandby = false, statementMs = STATEMENT_MS, logger = processLogger } = {},
 ): Promise<Connections> {
-  const { servers, trustsSystem, enableChannelBinding } = parseConnectionUrl(url);
+  const { servers, enableChannelBinding } = parseConnectionUrl(url);
   const pg = await loadPg();
   const closing = new AbortController();
   const sockets = new Set<Socket>();
@@ -119,21 +120,29 @@ export async function connectTo(
       return socket;
     },
   };
-  // An import would load all of Node's root certificates into every process.
-  const tls = trustsSystem && process.getBuiltinModule('node:tls');
-  const ca = tls && [...tls.getCACertificates('default'), ...tls.getCACertificates('system')];
   /** The index of the server that new connections go to. */
   let current = 0;
   const server = () => servers[current] as (typeof servers)[number];
   class Client extends pg.Client {
+    readonly #server = server();
+
     constructor({ connectMs = CONNECT_MS }: ClientConfig & { connectMs?: number } = {}) {
       super({
         ...config,
         connectionTimeoutMillis: connectMs,
-        connectionString: withTlsMode(server().url),
+        connectionString: withTlsMode(server()),
       });
-      if (ca) Object.assign(this.ssl, { ca });
       this.on('error', ignore);
+    }
+
+    /** A pool always passes a callback, and does not catch exceptions. */
+    override connect(callback?: unknown): never {
+      try {
+        secure(this, this.#server);
+      } catch (error) {
+        return process.nextTick(callback as () => void, error) as never;
+      }
+      return super.connect(callback as () => void) as never;
     }
   }
   const poolOf = (max: number, options = {}): Pool =>
@@ -187,7 +196,7 @@ export async function connectTo(
   }
 
   async function checkOut(pool: Pool): Promise<PoolClient> {
-    const client = await negotiateTls(server(), () => pool.connect());
+    const client = await negotiateTls(server(), logger, () => pool.connect());
     if (generations.get(client) === generation) return client;
     if (generations.has(client)) {
       client.release(true);

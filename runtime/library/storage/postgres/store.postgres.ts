@@ -46,6 +46,7 @@ import { SEQ_MAX, backlogSql } from '../keyed/backlog.ts';
 import { REV, headIn, loaded, wholeRecord } from '../keyed/checksum.ts';
 import { tableOf } from './arrays.postgres.ts';
 import { EVENT_ID, commitStatement, renumber, savingOutcomes } from './commit.postgres.ts';
+import { processLogger } from '../../../system/process-logger.ts';
 import { SERVER_RUN, connectTo, type Connections, type Query } from './connections.postgres.ts';
 import { exceeding } from '../keyed/dead-letter-rules.ts';
 import { SENDER, TYPE_HASH, isReused, typeBitsOf } from '../keyed/event-ids.ts';
@@ -128,9 +129,9 @@ async function messagesWhere(
  */
 export async function openPostgresStore(
   { url, schema, owns }: Pick<PostgresJournal, 'url' | 'schema'> & { readonly owns?: boolean },
-  { creates = true, migrations = MIGRATIONS } = {},
+  { creates = true, migrations = MIGRATIONS, logger = processLogger } = {},
 ): Promise<ClusterStore> {
-  const connections = await connectTo(url, schema, { acceptsStandby: !creates });
+  const connections = await connectTo(url, schema, { acceptsStandby: !creates, logger });
   try {
     const version = await once('Opening the journal in PostgreSQL', async () => {
       const reached = await connections.exclusively((query) =>

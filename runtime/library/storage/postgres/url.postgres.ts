@@ -1,11 +1,17 @@
 /** The parts of a libpq connection URL that `pg` does not understand: several hosts, and `sslrootcert=system`. */
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 
+export interface Server {
+  readonly host: string;
+  /** A URL that `pg` accepts. */
+  readonly url: string;
+  /** The parameters as the user wrote them. */
+  readonly parameters: Readonly<Partial<Record<string, string>>>;
+}
+
 export interface ConnectionTarget {
-  /** The servers in the order of the URL, each with a URL that `pg` accepts. */
-  readonly servers: readonly { readonly host: string; readonly url: string }[];
-  /** Whether to verify certificates against the operating system's certificate authorities. */
-  readonly trustsSystem: boolean;
+  /** In the order of the URL. */
+  readonly servers: readonly Server[];
   readonly enableChannelBinding: boolean;
 }
 
@@ -16,12 +22,13 @@ const URL_PARTS = /^([^/]*\/\/(?:[^/?]*@)?)([^/?]*)([^?]*)\??(.*)$/s;
  */
 export function parseConnectionUrl(url: string): ConnectionTarget {
   const [, start = '', hosts = '', database = '', search = ''] = URL_PARTS.exec(url) ?? [];
-  const parameters = search.split('&').filter(Boolean);
-  const trustsSystem = parameters.includes('sslrootcert=system');
+  const pairs = search.split('&').filter(Boolean);
+  const parameters = Object.fromEntries(new URLSearchParams(search));
   // As in libpq, using the system's CAs implies verifying the host name.
-  const kept = trustsSystem
-    ? [...parameters.filter((one) => !/^ssl(rootcert|mode)=/.test(one)), 'sslmode=verify-full']
-    : parameters;
+  const kept =
+    parameters['sslrootcert'] === 'system'
+      ? [...pairs.filter((one) => !/^ssl(rootcert|mode)=/.test(one)), 'sslmode=verify-full']
+      : pairs;
   const servers = hosts.split(',').map((host) => {
     if (start.includes('#') || !URL.canParse(`postgres://${host}`))
       throw clusterError(
@@ -31,10 +38,8 @@ export function parseConnectionUrl(url: string): ConnectionTarget {
           hint: 'Check the host and port, and percent-encode any of / ? # in the password.',
         },
       );
-    return { host, url: `${start}${host}${database}?${kept.join('&')}` };
+    return { host, url: `${start}${host}${database}?${kept.join('&')}`, parameters };
   });
-  const enableChannelBinding = parameters.some((one) =>
-    /^channel_binding=(require|prefer)$/.test(one),
-  );
-  return { servers, trustsSystem, enableChannelBinding };
+  const enableChannelBinding = pairs.some((one) => /^channel_binding=(require|prefer)$/.test(one));
+  return { servers, enableChannelBinding };
 }
