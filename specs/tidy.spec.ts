@@ -7,6 +7,7 @@ import { NAME_RULES } from './support/tidy/name-rules.ts';
 import { PRIVILEGE_RULES } from './support/tidy/privilege-rules.ts';
 import { PROOF_RULES } from './support/tidy/proof-rules.ts';
 import { formatViolation, type Rule } from './support/tidy/rule.ts';
+import { TEXT_RULES } from './support/tidy/text-rules.ts';
 import { WORD_RULES } from './support/tidy/word-rules.ts';
 import { WORLD_RULES } from './support/tidy/world-rules.ts';
 
@@ -15,6 +16,7 @@ const RULES: readonly Rule[] = [
   ...IMPORT_RULES,
   ...WORLD_RULES,
   ...PRIVILEGE_RULES,
+  ...TEXT_RULES,
   ...WORD_RULES,
   ...PROOF_RULES,
 ];

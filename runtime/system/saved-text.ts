@@ -6,6 +6,7 @@ import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { resolve } from 'node:path';
+import { typedJson } from '../../machines/kernel/json.ts';
 import { fileError } from './file-errors.ts';
 
 export interface TextOptions {
@@ -44,7 +45,7 @@ export function savedText(bytes: Uint8Array, source: string, options: TextOption
   const decoded = wideText(buffer, refuse) ?? narrowText(buffer, refuse, options.isValue);
   // Files that were joined have a mark at the start of a line. `copy` of Windows ends one with Ctrl-Z.
   // oxlint-disable-next-line no-control-regex -- That is Ctrl-Z.
-  const text = decoded.replaceAll(/^\uFEFF+|\u001A(?![^])/gm, '');
+  const text = decoded.replaceAll(/(?<![^\n\r])\uFEFF+|\u001A$/g, '');
   return options.keepsLineEnds === true ? text : text.replaceAll(/(?<!\r)\r+\n|\r/g, '\n');
 }
 
@@ -127,7 +128,7 @@ export const typedPath = (path: string, folder = '.'): string =>
   );
 
 /** An unclosed string or comment matches too. Otherwise each later one would be scanned to the end. */
-const STRING = String.raw`"(?:[^"\\\n]|\\.)*"?`;
+const STRING = String.raw`"[^\n]*?(?:(?<!\\)(?:\\\\)*"|(?![^\n]))`;
 const COMMENTS = new RegExp(String.raw`${STRING}|//.*|/\*[^]*?(?:\*/|$)`, 'g');
 const LAST_COMMAS = new RegExp(String.raw`${STRING}|,(?<![[{,]\s*,)(?=\s*[\]}])`, 'g');
 
@@ -142,6 +143,9 @@ export function plainJson(text: string): string {
       : found.replaceAll(/[^\n]/g, ' ');
   return text.replace(COMMENTS, blank).replace(LAST_COMMAS, blank);
 }
+
+/** Reads a JSON file that a user wrote or edited. Throws like `savedText` and `typedJson`. */
+export const readTypedJson = (path: string): unknown => typedJson(plainJson(readSavedText(path)));
 
 /** Normalizes hex digits pasted from a chat or an email, which may add spaces and line breaks. */
 export const pastedHex = (text: string): string =>

@@ -1,4 +1,5 @@
-/** Recovers the usable parts of a record that may be damaged, for an operator's repair. */
+/** Checks the snapshot of an operator's repair, and recovers the usable parts of a damaged record. */
+import { isRecord } from '../../machines/kernel/json.ts';
 import { RECORD_FORMAT, fieldsIn, type DurableRecord } from './record.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -68,4 +69,89 @@ export function salvage(text: string | null, replacement: object): Omit<DurableR
     snapshot: isUsable ? snapshot : replacement,
     ...(!hasWaits && { waits: [], deadlines: [] }),
   };
+}
+
+const MONTH = '(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*';
+/** A day in ISO 8601, or with the name of its month. */
+const DAY = String.raw`[1-9]\d{3}-\d\d-(\d\d)|(?:[a-z]+,? )?(?:(\d\d?) ${MONTH}|${MONTH} (\d\d?),?) [1-9]\d{3}`;
+const ZONED_TIME = String.raw`[T ]\d\d:\d\d[\d:.]* ?(?:Z|UTC|GMT|(?:GMT)?[+-][\d:]+)(?: \(.*\))?`;
+const DATE = new RegExp(String.raw`^(${DAY})(?:${ZONED_TIME}|(?<=-\d\d))$`, 'i');
+/** A smaller number of milliseconds is as likely to be seconds, or a date such as 20270131. */
+const EPOCH_MS_MIN = 1e11;
+
+/** Whether the value means the same instant in every country and time zone. */
+function isClearDate(value: unknown): boolean {
+  if (typeof value !== 'string' && typeof value !== 'number') return false;
+  const iso: string | null = new Date(value).toJSON();
+  if (iso === null) return false;
+  if (typeof value === 'number') return value === 0 || Math.abs(value) >= EPOCH_MS_MIN;
+  const [, day, ...numbers] = DATE.exec(value) ?? [];
+  // `Date` turns 30 February into a day in March.
+  return value === iso || new Date(`${day} 00:00Z`).getUTCDate() === Number(numbers.join(''));
+}
+
+/** Objects are never equal as the items of a Set or the keys of a Map, but two bigints can be. */
+function areDistinct(items: readonly unknown[]): boolean {
+  const compared = (item: unknown) =>
+    isObject(item) && item['$type'] !== 'bigint' ? item : JSON.stringify(item);
+  return new Set(items.map(compared)).size === items.length;
+}
+
+const isPair = (entry: unknown): entry is unknown[] => Array.isArray(entry) && entry.length === 2;
+
+/** For each `$type`: what its `value` must be, the check for that, and its other fields. */
+const TAGS: Readonly<Record<string, [string, (value: unknown) => boolean, ...string[]]>> = {
+  Date: ['a date such as "2027-01-31", or with a time zone, "2027-01-31T10:00+01:00"', isClearDate],
+  bigint: [
+    'a string of digits',
+    (value) =>
+      typeof value === 'string'
+        ? /^([+-]?\d+|0x[\da-f]+)$/i.test(value)
+        : Number.isSafeInteger(value),
+  ],
+  Set: ['a list of distinct items', (value) => Array.isArray(value) && areDistinct(value)],
+  Map: [
+    'a list of [key, value] pairs with distinct keys',
+    (value) =>
+      Array.isArray(value) && value.every(isPair) && areDistinct(value.map(([key]) => key)),
+  ],
+  undefined: ['absent', (value) => value === undefined],
+  Object: ['an object', isRecord, 'prototype'],
+  Error: ['an object', isRecord, 'fields', 'keys', 'base', 'class'],
+};
+
+function problemOf({ $type: type, value, ...others }: Fields): string | undefined {
+  const tag = typeof type === 'string' && Object.hasOwn(TAGS, type) && TAGS[type];
+  if (!tag)
+    return `has the $type ${JSON.stringify(type)}, but the types are ${Object.keys(TAGS).join(', ')}`;
+  const [expected, isValid, ...fields] = tag;
+  const unknown = Object.keys(others).find((name) => !fields.includes(name));
+  if (unknown !== undefined) return `has the field "${unknown}", which its $type cannot store`;
+  return isValid(value) ? undefined : `has the $type ${type}, so its \`value\` must be ${expected}`;
+}
+
+/** `isTag` is false where a `$type` is the user's own field: in the `value` of an Object or an Error. */
+function* ambiguities(node: unknown, at: string, isTag = true): Generator<[Fields, string]> {
+  if (!isObject(node)) return;
+  const type = isTag ? node['$type'] : undefined;
+  const problem = type !== undefined && problemOf(node);
+  if (problem) yield [node, `${at} ${problem}`];
+  for (const [key, inner] of Object.entries(node))
+    yield* ambiguities(
+      inner,
+      Array.isArray(node) ? `${at}[${key}]` : `${at}.${key}`,
+      key !== 'value' || (type !== 'Object' && type !== 'Error'),
+    );
+}
+
+/**
+ * Describes the first tagged value that would not be restored as the operator meant it. A value that
+ * the `stored` record already has, such as an invalid Date, is accepted.
+ */
+export function ambiguityIn(snapshot: unknown, stored: string | null): string | undefined {
+  const old = ambiguities(fieldsIn(stored).snapshot, '');
+  const unedited = new Set(Array.from(old, ([node]) => JSON.stringify(node)));
+  for (const [node, problem] of ambiguities(snapshot, 'snapshot'))
+    if (!unedited.has(JSON.stringify(node))) return problem;
+  return undefined;
 }

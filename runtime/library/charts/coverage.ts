@@ -7,10 +7,11 @@
  * A test run replaces its file, and the counts of all files in a folder are summed.
  */
 import { hash } from 'node:crypto';
-import { mkdir, readFile, readdir, stat, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { readSavedText } from '../../system/saved-text.ts';
 import { statesOf, type Chart, type ChartTransition } from './chart.ts';
 import { chartError } from './errors.ts';
 
@@ -86,7 +87,7 @@ export async function readCoverage(path: string): Promise<Coverage> {
   try {
     const { size } = await stat(path);
     if (size > FILE_BYTES_MAX) throw new Error(`the file is too large (${size} bytes)`);
-    return schema.parse(JSON.parse(await readFile(path, 'utf8')));
+    return schema.parse(JSON.parse(readSavedText(path)));
   } catch (cause) {
     throw chartError('MESH_ERR_CHART_COVERAGE', `Reading the coverage file ${path} failed.`, {
       cause,

@@ -20,7 +20,9 @@ export const COMMAND_ERRORS = {
   },
   MESH_ERR_CLI_OUTPUT: {
     hint: 'Specify a file in an existing, writable folder.',
-    explain: 'The output file could not be written. The cause contains the system error.',
+    explain:
+      'The output file could not be written, and the cause contains the system error. A command also refuses ' +
+      'to replace a file of another format, and to write text under the extension of another format.',
   },
   MESH_ERR_CLI_FILE_SYSTEM: {
     hint: 'Check that the path exists, that its disk is mounted, and that this user has permission to use it.',

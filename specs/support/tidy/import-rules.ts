@@ -49,6 +49,7 @@ const WORKER = /^runtime\/(system\/pool|workload\/spore)\/[\w-]+\.worker\.ts$/;
 /** What code in a browser may import. It shares the text and layout of statecharts with the exported pictures. */
 const INSPECTOR_UI = {
   paths: [
+    'machines/kernel/json.ts',
     'runtime/library/inspector/ui/',
     'runtime/library/charts/chart.ts',
     'runtime/library/charts/geometry.ts',

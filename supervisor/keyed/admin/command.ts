@@ -5,7 +5,7 @@ import { RECORD_CHARS_MAX } from '../../durable/journal.ts';
 import { describeGaps } from '../../durable/parts.ts';
 import { toPlainJson } from '../../durable/plain-json.ts';
 import { readRecord } from '../../durable/record.ts';
-import { REPAIRED, salvage } from '../../durable/repair.ts';
+import { REPAIRED, ambiguityIn, salvage } from '../../durable/repair.ts';
 import { isInState } from '../../durable/state-label.ts';
 import { withRenewedCalls } from '../../calls/call-state.ts';
 import { clusterError } from '../errors.ts';
@@ -101,6 +101,8 @@ function repaired(
   if (rev !== expected) throw new Error(`its current revision is ${rev}, not ${expected}`);
   const gaps = describeGaps(snapshot);
   if (gaps) throw new Error(`the marker of a lost part must be replaced or removed at ${gaps}`);
+  const ambiguity = ambiguityIn(snapshot, saved ?? null);
+  if (ambiguity) throw new Error(ambiguity);
 
   const text = isDamaged ? salvaged(kind, saved ?? null, snapshot) : saved;
   if (!text) throw new Error('it has no saved snapshot');

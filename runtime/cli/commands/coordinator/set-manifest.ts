@@ -9,6 +9,7 @@ import {
   type SetManifestResult,
 } from '../../../deploy/coordinator/set-manifest.ts';
 import { isDigestOrPrefix } from '../../../deploy/digests.ts';
+import { assertOutputFile } from '../../../library/commands/output/output-file.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../../library/commands/option-values.ts';
@@ -23,9 +24,10 @@ export const run: Run = async (invocation) => {
   const { args, options, out } = invocation;
   const target = targetOf(invocation);
   const path = args['file'] ?? '';
+  const prepared = text(options['prepare']);
+  if (prepared !== undefined) assertOutputFile(prepared, 'toSign');
   const file = readManifestFile(path);
   const previous = givenPrevious(invocation);
-  const prepared = text(options['prepare']);
   if (prepared !== undefined) return prepare(invocation, file, previous, resolve(prepared));
   const shares = resolve(text(options['out']) ?? join(target.folder, 'seed-shares'));
   const result = await setManifest({

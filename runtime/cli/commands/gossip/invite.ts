@@ -22,6 +22,7 @@ import type { RunningPeer } from '../../../gossip/peer/peer-control.ts';
 import { ensurePeerFolder, peerPaths } from '../../../gossip/peer/peer-home.ts';
 import type { Peer } from '../../../gossip/peer/start-peer.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
+import { savedText } from '../../../system/saved-text.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { count, text } from '../../../library/commands/option-values.ts';
 import { counted } from '../../../library/commands/output/format.ts';
@@ -101,7 +102,7 @@ async function ownRelay({ home, options }: Invocation): Promise<readonly string[
 export const join: Run = async (invocation) => {
   const { args, options, home, out, settings } = invocation;
   const input = args['line'] ?? '';
-  const line = input === '-' ? String(await readStdin(LINE_BYTES_MAX)) : input;
+  const line = input === '-' ? savedText(await readStdin(LINE_BYTES_MAX), 'stdin') : input;
   const invitation = readInvitation(line);
   const waitS = count(invocation, 'timeout', { min: 1, max: 3_600 }) ?? WAIT_S_DEFAULT;
   const name = text(options['name']);

@@ -1,4 +1,5 @@
 import { stat } from 'node:fs/promises';
+import { typedJson } from '../../../../machines/kernel/json.ts';
 import type { SendRequest } from '../../../library/inspector/inspectors.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { plainJson, readSavedText } from '../../../system/saved-text.ts';
@@ -31,9 +32,9 @@ async function readEventText(given: string): Promise<string> {
 function parseEvent(text: string): SendRequest['event'] {
   let value: unknown;
   try {
-    value = JSON.parse(text);
+    value = typedJson(text);
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_USAGE', 'The event is not valid JSON.', { cause });
+    throw cliError('MESH_ERR_CLI_USAGE', 'Cannot read the event as JSON.', { cause });
   }
   const { type } = (value ?? {}) as { type?: unknown };
   if (typeof type === 'string') return value as SendRequest['event'];

@@ -1,5 +1,6 @@
 import { manifestView } from '../../../../machines/workload/manifest.schema.ts';
 import { isCreationTime, packSpore } from '../../../deploy/spores.ts';
+import { assertOutputFile } from '../../../library/commands/output/output-file.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../../library/commands/option-values.ts';
@@ -14,12 +15,15 @@ export const run: Run = async ({ args, options, out }) => {
       'MESH_ERR_CLI_USAGE',
       `--created-at must be a time such as 2026-01-02T03:04:05Z, not "${createdAt}".`,
     );
+  const file = text(options['out']);
+  if (file !== undefined) assertOutputFile(file, 'spore');
+
   using onProgress = eventPrinter(out);
   const request = {
     source: args['source'] ?? '',
     key: text(options['key']) ?? '',
     manifest: text(options['manifest']),
-    out: text(options['out']),
+    out: file,
     createdAt,
     onProgress,
   };

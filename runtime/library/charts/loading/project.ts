@@ -1,14 +1,14 @@
 /** Reads how a user's project resolves imports. It runs none of the project's configuration files. */
-import { existsSync, readFileSync, readdirSync, realpathSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseEnv } from 'node:util';
 import { createJiti } from 'jiti';
 import { jsonIn } from '../../../../machines/kernel/json.ts';
+import { plainJson, readSavedText } from '../../../system/saved-text.ts';
 
 const EXTENSIONS = ['.ts', '.tsx', '.mts', '.js', '.jsx', '.mjs', '.json'];
 const ENV_FILES = ['.env', '.env.local', '.env.development', '.env.development.local'];
-const COMMENT = /("(?:\\.|[^"\\])*")|\/\/.*|\/\*[^]*?\*\//g;
 /** `'@': resolve(__dirname, 'src')` or `find: '@', replacement: '/src'`. */
 const ALIAS =
   /([@~#$\w/-]+)['"]?(?:, *\s*replacement)?:(?! *['"][^'"]*['"],\s*replacement)[^'"{[\n]*['"]([^'"]+)['"]/g;
@@ -39,6 +39,9 @@ function resolvePackage(specifier: string, importer: string): string | undefined
   return url && fileURLToPath(url);
 }
 
+/** These files belong to other tools, so their encoding must not stop a command. */
+const readConfig = (path: string): string => readSavedText(path, { isLenient: true });
+
 interface PathOptions {
   readonly baseUrl?: string;
   readonly paths?: Readonly<Record<string, readonly string[]>>;
@@ -47,11 +50,9 @@ interface PathOptions {
 }
 
 function readTsconfig(path: string, visited: readonly string[] = []): PathOptions {
-  const text = readFileSync(path, 'utf8')
-    .replace(COMMENT, '$1')
-    .replace(/,(?=\s*[}\]])/g, '');
+  const text = plainJson(readConfig(path));
   const { extends: bases = [], compilerOptions: { baseUrl, paths } = {} as PathOptions } = Object(
-    jsonIn(text.trim()),
+    jsonIn(text),
   );
   const folder = dirname(path);
 
@@ -97,7 +98,7 @@ function resolveBundlerAlias(specifier: string, importer: string): string | unde
   const root = folderWith(importer, 'package.json') ?? dirname(importer);
   const aliases = filesIn(root, /^(vite|vitest|webpack|svelte|astro)\.config\.\w+$/)
     .flatMap((path) =>
-      readFileSync(path, 'utf8')
+      readConfig(path)
         .split(/\balias\b/)
         .slice(1),
     )
@@ -135,7 +136,7 @@ export function viteEnvironment(path: string): object {
   const root = folderWith(path, 'package.json') ?? dirname(path);
   const variables = ENV_FILES.map((name) => join(root, name))
     .filter((file) => statSync(file, { throwIfNoEntry: false })?.isFile())
-    .flatMap((file) => Object.entries(parseEnv(readFileSync(file, 'utf8'))))
+    .flatMap((file) => Object.entries(parseEnv(readConfig(file))))
     .filter(([name]) => /^(VITE|PUBLIC)_/.test(name));
   const mode = { MODE: 'development', DEV: true, PROD: false, SSR: false, BASE_URL: '/' };
   return { ...Object.fromEntries(variables), ...process.env, ...mode };

@@ -1,12 +1,12 @@
 /** The `mesh cluster` commands that find, show and change keyed actors. */
-import { readFile } from 'node:fs/promises';
-import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { CodedError, codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
-import { plainText } from '../../../../machines/kernel/terminal-text.ts';
+import { plainValue } from '../../../../machines/kernel/terminal-text.ts';
 import { actorPathOf } from '../../../../supervisor/child-path.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import { BATCH_MAX } from '../../../../supervisor/keyed/store.ts';
 import type { ActorFilter, CommandReport, Repair } from '../../../../supervisor/index.ts';
+import { readTypedJson } from '../../../system/saved-text.ts';
 import type { ClusterClient } from '../../storage/keyed/file-requests.ts';
 import { prepareToActAsOwner } from '../journal/act-as-owner.ts';
 import type { Invocation, Run } from '../command.ts';
@@ -88,7 +88,7 @@ function print<Row>(
   cellsOf: (row: Row) => (string | number)[],
 ): void {
   if (rows.length === 0) out.note(none);
-  if (rows.length > 0 || out.json) out.data(rows, () => table(head, rows.map(cellsOf)));
+  if (rows.length > 0 || out.json) out.data(rows, () => table(head, plainValue(rows.map(cellsOf))));
 }
 
 export const count: Run = (invocation) => {
@@ -187,15 +187,13 @@ function listLog(invocation: Invocation): Promise<void> {
     const entries = await cluster.events(invocation.args['path'] ?? '', { after, limit });
     const none =
       'The log has no entries. Check the path, and that its keyed supervisor sets `log`.';
-    print(invocation, entries, none, ['time', 'from', 'id', 'result', 'event'], (entry) =>
-      [
-        new Date(entry.atMs).toISOString(),
-        entry.to ? `${entry.from} to ${entry.to}` : entry.from,
-        entry.id ?? '-',
-        entry.unhandled ?? entry.state ?? '-',
-        formatEvent(entry),
-      ].map((cell) => plainText(cell)),
-    );
+    print(invocation, entries, none, ['time', 'from', 'id', 'result', 'event'], (entry) => [
+      new Date(entry.atMs).toISOString(),
+      entry.to ? `${entry.from} to ${entry.to}` : entry.from,
+      entry.id ?? '-',
+      entry.unhandled ?? entry.state ?? '-',
+      formatEvent(entry),
+    ]);
     if (entries.length === limit)
       invocation.out.note(`For the next page, add --after ${entries.at(-1)?.seq}`);
   });
@@ -305,9 +303,10 @@ export const repair: Run = async (invocation) => {
 
   let edited: Repair & { readonly path?: string };
   try {
-    edited = { ...JSON.parse(await readFile(file, 'utf8')) };
+    edited = { ...(readTypedJson(file) as Repair) };
     if ((edited.path ?? path) !== path) throw new Error(`it is the snapshot of ${edited.path}`);
   } catch (cause) {
+    if (cause instanceof CodedError) throw cause;
     throw commandError(
       'MESH_ERR_CLI_INPUT',
       `Cannot repair ${path} from ${file}: ${errorMessage(cause)}.`,

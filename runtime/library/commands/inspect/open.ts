@@ -1,5 +1,6 @@
 /** Separate from the other `inspect` commands, whose imports would delay the first chart. */
-import { readFile, stat } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
+import { readSavedText } from '../../../system/saved-text.ts';
 import { inspectError } from '../../inspector/errors.ts';
 import { RECORDING_BYTES_MAX } from '../../inspector/recording/bounds.ts';
 import type { Run } from '../command.ts';
@@ -37,7 +38,8 @@ async function readRecording(path: string): Promise<string> {
   try {
     const { size } = await stat(path);
     if (size > RECORDING_BYTES_MAX * 2) throw new Error(`the file is too large (${size} bytes)`);
-    return await readFile(path, 'utf8');
+    // A recording that was interrupted may end in the middle of a character.
+    return readSavedText(path, { isLenient: true });
   } catch (cause) {
     throw inspectError('MESH_ERR_INSPECT_RECORDING', `Cannot read the recording ${path}.`, {
       cause,

@@ -1,7 +1,7 @@
-import { readFile } from 'node:fs/promises';
-import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { CodedError, codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { stateText, restoreState, type QuarantinedRecord } from '../../../../supervisor/index.ts';
 import { systemClock } from '../../../system/clock.system.ts';
+import { readTypedJson } from '../../../system/saved-text.ts';
 import {
   deadLettersIn,
   journalClient,
@@ -141,8 +141,9 @@ export const repair: Run = async (invocation) => {
   const { path, edited, operations } = readTarget(invocation, ['PATH', 'EDITED']);
   let actor: EditedActor;
   try {
-    actor = { ...JSON.parse(await readFile(edited, 'utf8')) };
+    actor = { ...(readTypedJson(edited) as EditedActor) };
   } catch (cause) {
+    if (cause instanceof CodedError) throw cause;
     throw commandError(
       'MESH_ERR_CLI_INPUT',
       `Cannot repair ${path} from ${edited}: ${errorMessage(cause)}.`,

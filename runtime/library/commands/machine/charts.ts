@@ -1,6 +1,8 @@
-import { writeFile, readFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { extname } from 'node:path';
 import type { AnyStateMachine } from 'xstate';
+import { plainValue } from '../../../../machines/kernel/terminal-text.ts';
+import { readSavedText } from '../../../system/saved-text.ts';
 import { chartOf, type Chart } from '../../charts/chart.ts';
 import type { Acceptable, Finding, Migrate } from '../../testing/releases/check-release.ts';
 import { chartError } from '../../charts/errors.ts';
@@ -8,6 +10,7 @@ import { postgresJournal, storageType } from '../../storage/postgres/postgres-jo
 import type { Run, Invocation } from '../command.ts';
 import { commandError } from '../errors.ts';
 import { text } from '../option-values.ts';
+import { assertOutputFile } from '../output/output-file.ts';
 import { table } from '../output/table.ts';
 import { loadMachine, looksLikePath, modelOf, moduleOf } from './modules.ts';
 import { Cleanup } from '../journal/cleanup.ts';
@@ -33,9 +36,11 @@ const FORMATS: Readonly<Record<Format, (chart: Chart) => Promise<string>>> = {
 /** Draws a statechart without a browser. */
 export const graph: Run = async (invocation) => {
   const { args, options, out } = invocation;
-  const machine = await loadMachine(invocation, args['machine'] ?? '');
   const path = text(options['out']);
   const format = formatOf(invocation, path);
+  if (path !== undefined) assertOutputFile(path, format);
+
+  const machine = await loadMachine(invocation, args['machine'] ?? '');
   const chart = format === 'json' ? await withRecords(machine, invocation) : chartOf(machine);
   const picture = await FORMATS[format](chart);
 
@@ -70,7 +75,7 @@ async function modelIn(options: Invocation['options']) {
 function formatOf({ options, out }: Invocation, path: string | undefined): Format {
   const requested = text(options['format']) as Format | undefined;
   if (path === undefined) return out.json ? 'json' : (requested ?? 'mermaid');
-  return requested ?? FORMAT_BY_EXTENSION[extname(path)] ?? 'mermaid';
+  return requested ?? FORMAT_BY_EXTENSION[extname(path).toLowerCase()] ?? 'mermaid';
 }
 
 /** Reports how a new release of a machine affects the actors stored by the old release. */
@@ -84,7 +89,7 @@ export const check: Run = async (invocation) => {
 
   using cleanup = new Cleanup();
   const journal = await journalToCheck(options, cleanup);
-  const chart = readChart(file, await read(file));
+  const chart = readChart(file, read(file));
   const machine = await loadMachine(invocation, args['new'] ?? '');
 
   const { isOk, findings, warnings, states, stored, needsNewVersion } = await checkRelease(
@@ -177,7 +182,7 @@ function acceptedIn(options: Invocation['options']): Accepted[] {
 const formatFindings = (findings: readonly Finding[]): string =>
   table(
     ['finding', 'reachable', 'stored', 'sample', 'what'],
-    findings.map(({ type, isAccepted, reachable, stored, sample, what }) => [
+    plainValue(findings).map(({ type, isAccepted, reachable, stored, sample, what }) => [
       isAccepted ? `${type} (accepted)` : type,
       reachable,
       stored,
@@ -186,10 +191,13 @@ const formatFindings = (findings: readonly Finding[]): string =>
     ]),
   );
 
-const read = (path: string): Promise<string> =>
-  readFile(path, 'utf8').catch((cause: unknown) => {
+function read(path: string): string {
+  try {
+    return readSavedText(path);
+  } catch (cause) {
     throw chartError('MESH_ERR_CHART_OLD', `Cannot read the statechart ${path}.`, { cause });
-  });
+  }
+}
 
 async function migrationOf(name: string): Promise<Migrate> {
   const [path = '', wanted = 'migrate'] = name.split('#');

@@ -1,6 +1,8 @@
+import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { AnyStateMachine } from 'xstate';
+import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import { chartOf } from '../../charts/chart.ts';
 import { writeCoverage, writeText } from '../../charts/coverage.ts';
 import { chartError } from '../../charts/errors.ts';
@@ -14,6 +16,7 @@ import { coverageDir } from '../../../system/coverage-dir.ts';
 import type { Invocation, Run } from '../command.ts';
 import { commandError } from '../errors.ts';
 import { count, text } from '../option-values.ts';
+import { assertOutputFile } from '../output/output-file.ts';
 import { loadMachine, looksLikePath, modelOf } from './modules.ts';
 
 /** Explores a machine's whole state graph without running its effects. */
@@ -32,6 +35,7 @@ export function assertUpdatable({ options }: Invocation): void {
 /** Tests a machine and saves its coverage. Throws if a step fails or the coverage is too low. */
 export async function testOne(invocation: Invocation, name: string) {
   const min = count(invocation, 'min', { min: 0, max: 100 }) ?? 0;
+  assertOutputFiles(invocation);
   const machine = await loadMachine(invocation, name);
   const modelName = text(invocation.options['model']);
   const models = await (modelName === undefined
@@ -79,6 +83,13 @@ export async function testOne(invocation: Invocation, name: string) {
       ...(snapshot && { snapshot }),
     },
   };
+}
+
+function assertOutputFiles({ options }: Invocation): void {
+  const [coverage, behaviour] = [text(options['coverage']), text(options['snapshot'])];
+  if (coverage) assertOutputFile(coverage, coverage.endsWith('.info') ? 'lcov' : 'coverage');
+  // An existing behaviour file is parsed before it is updated.
+  if (behaviour && !existsSync(behaviour)) assertOutputFile(behaviour, 'behaviour');
 }
 
 /** Guards and `assign` run thousands of times, so their logging would bury the result. */
@@ -149,7 +160,7 @@ function formatSummary(
     ...unhandledRejections.map((name) => `  unhandled  ${name} crashes the machine`),
     ...(file === undefined ? [] : [`  coverage   ${file}`]),
   ];
-  return lines.join('\n');
+  return plainText(lines.join('\n'));
 }
 
 /** Formats the coverage as lcov. Throws MESH_ERR_CHART_COVERAGE. */

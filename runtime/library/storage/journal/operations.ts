@@ -18,7 +18,12 @@ import {
   fieldsIn,
   readRecord,
 } from '../../../../supervisor/durable/record.ts';
-import { REPAIRED, isSnapshot, salvage } from '../../../../supervisor/durable/repair.ts';
+import {
+  REPAIRED,
+  ambiguityIn,
+  isSnapshot,
+  salvage,
+} from '../../../../supervisor/durable/repair.ts';
 import { FormerPaths, rootOf } from '../../../../supervisor/former-paths.ts';
 import type {
   Journal,
@@ -185,6 +190,8 @@ function repaired(path: string, text: string | null, edited: EditedActor, nowMs:
     throw refusal('`version` must be a string or null');
   if (!isSnapshot(snapshot) || typeof (snapshot as { status?: unknown }).status !== 'string')
     throw refusal('`snapshot` is incomplete');
+  const ambiguity = ambiguityIn(snapshot, text);
+  if (ambiguity) throw refusal(ambiguity);
 
   const old = salvage(text, snapshot as object);
   const record = JSON.stringify({

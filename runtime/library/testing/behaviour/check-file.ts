@@ -1,7 +1,8 @@
 /** Compares a machine with its behaviour file, and writes the file when snapshot tests would. */
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, relative } from 'node:path';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { readSavedText } from '../../../system/saved-text.ts';
 import { chartError } from '../../charts/errors.ts';
 import { failureOf } from '../failure-text.ts';
 import { withPinnedImports } from '../pinned.ts';
@@ -43,7 +44,7 @@ export function checkFile(
 ): FileCheck {
   const name = relative('.', path);
   const text = existsSync(path)
-    ? access(`read ${name}`, () => readFileSync(path, 'utf8'))
+    ? access(`read ${name}`, () => readSavedText(path, { keepsLineEnds: true }))
     : undefined;
   const stored = text === undefined ? undefined : parse(text, name);
 

@@ -95,7 +95,6 @@ export function parse(text: string, name = 'the behaviour file'): Behaviour {
     );
   };
   const lines = text
-    .replace(/^\uFEFF/, '')
     .trimEnd()
     .split('\n')
     .map((line) => line.trimEnd());

@@ -1,5 +1,6 @@
 import { useState } from 'preact/hooks';
 import { Fragment, type ComponentChild } from 'preact';
+import { typedJson } from '../../../../../machines/kernel/json.ts';
 import {
   actors,
   canSend,
@@ -403,7 +404,7 @@ interface SendDialogProps {
 /** Parses the payload, or returns an error message. */
 function dataOf(text: string): { readonly [key: string]: Json } | string {
   try {
-    const value = JSON.parse(text === '' ? '{}' : text) as Json;
+    const value = typedJson(text === '' ? '{}' : text) as Json;
     if (value !== null && typeof value === 'object' && !Array.isArray(value))
       return value as { readonly [key: string]: Json };
     return 'The payload must be a JSON object.';

@@ -20,9 +20,9 @@ describe('format 1', () => {
     },
   );
 
-  it('prints what it has read, also from a file with CRLF and a byte order mark', () => {
+  it('prints what it has read, also from a file with CRLF', () => {
     expect(print(parse(text))).toBe(text);
-    expect(print(parse(`\uFEFF${text.replaceAll('\n', '\r\n')}`))).toBe(text);
+    expect(print(parse(text.replaceAll('\n', '\r\n')))).toBe(text);
   });
 
   it.each([

@@ -2,6 +2,7 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { typedJson } from '../../../../../../machines/kernel/json.ts';
 import type { CommandReport } from '../../../../../../supervisor/keyed/keyed.types.ts';
 import { requestCluster, loadCluster } from '../../api.ts';
 import { clusterApp, mayCommand, subjectOf } from '../../cluster-scope.ts';
@@ -81,9 +82,9 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
   async function run(): Promise<void> {
     let repair = {};
     try {
-      if (text !== undefined) repair = { rev: preview?.rev, snapshot: JSON.parse(text) as object };
+      if (text !== undefined) repair = { rev: preview?.rev, snapshot: typedJson(text) as object };
     } catch (error) {
-      setFault(`The snapshot is not valid JSON: ${String(error)}`);
+      setFault(`Cannot read the snapshot as JSON: ${String(error)}`);
       return;
     }
 
