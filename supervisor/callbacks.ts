@@ -1,4 +1,5 @@
 /** Contains the errors of functions that users pass to a tree, so that they cannot end the process. */
+import { plainText } from '../machines/kernel/terminal-text.ts';
 import { invalidSpec } from './errors.ts';
 import type { LogLine, Logger } from './reports.ts';
 
@@ -116,6 +117,6 @@ function byLevel(given: LevelLogger, owner: string): (line: LogLine) => unknown 
     if (level === 'info' && Array.isArray(details))
       return methods.info?.(...(details as unknown[]));
     const { stack } = (details ?? {}) as { readonly stack?: string };
-    return methods[level]?.(stack ? `${message}\n${stack}` : message);
+    return methods[level]?.(plainText(stack ? `${message}\n${stack}` : message));
   };
 }

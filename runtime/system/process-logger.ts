@@ -1,5 +1,6 @@
 /** The default logger, which is also the fallback for a user's logger that fails. */
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
+import { plainText } from '../../machines/kernel/terminal-text.ts';
 import {
   catchingRejection,
   safeLogger,
@@ -8,10 +9,12 @@ import {
 } from '../../supervisor/callbacks.ts';
 import type { Logger } from '../../supervisor/index.ts';
 
-export const processLogger: Logger = ({ level, message, details }) => {
-  const { stack } = (details ?? {}) as { readonly stack?: string };
+export const processLogger: Logger = ({ level, message: raw, details }) => {
+  const message = plainText(raw);
+  const { stack } = (details ?? {}) as { readonly stack?: unknown };
   const type = 'SupervisorWarning';
-  if (level !== 'info') process.emitWarning(message, stack ? { type, detail: stack } : { type });
+  const options = typeof stack === 'string' ? { type, detail: plainText(stack) } : { type };
+  if (level !== 'info') process.emitWarning(message, options);
   else console.log(...(Array.isArray(details) ? (details as unknown[]) : [message]));
 };
 

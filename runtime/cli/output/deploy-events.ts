@@ -38,12 +38,13 @@ export function eventPrinter(out: Output): OnProgress & Disposable {
       deploying.update(formatStep(event.progress), wanted === 0 ? 1 : serving / wanted);
     } else {
       endLines();
-      if (event.type === 'note') out.note(event.message);
+      // A note may be a line of a build's log.
+      if (event.type === 'note') out.colouredNote(event.message);
       else if (event.type === 'warning') out.warn(event.message);
       else if (event.type === 'release.succeeded') {
         out.note(`Ran the release command of ${event.app}.`);
-        for (const line of event.logTail) out.note(`  ${logLineText(line)}`);
-      } else if (!out.json) for (const line of failureLines(event)) out.note(line);
+        for (const line of event.logTail) out.colouredNote(`  ${logLineText(line)}`);
+      } else if (!out.json) for (const line of failureLines(event)) out.colouredNote(line);
     }
   };
   return Object.assign(print, { [Symbol.dispose]: endLines });

@@ -1,4 +1,3 @@
-import { plainText } from '../../../machines/kernel/terminal-text.ts';
 import { byteCount, duration } from '../../library/commands/output/format.ts';
 import type { Output } from '../../library/commands/output/output.ts';
 
@@ -38,7 +37,7 @@ function createLine(out: Output): Progress {
 function createLines(out: Output): Progress {
   let last = '';
   const print = (text: string): void => {
-    if (text !== last) out.note(plainText(text));
+    if (text !== last) out.note(text);
     last = text;
   };
   return {

@@ -7,6 +7,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { plainText } from '../../../machines/kernel/terminal-text.ts';
 import { START_HOOK, type StartHook } from '../../../supervisor/start-hook.ts';
 import { chartError } from './errors.ts';
 import type * as Bundler from './loading/bundler.ts';
@@ -66,7 +67,7 @@ const mayNeedBundler = (error: unknown): boolean =>
 /** Code for a browser may start work that fails here. That does not affect its machines. */
 function warnOfBackgroundFailure(error: unknown): void {
   if (loading.getStore() === undefined) throw error;
-  process.stderr.write(`The module threw in the background: ${errorMessage(error)}\n`);
+  process.stderr.write(`The module threw in the background: ${plainText(errorMessage(error))}\n`);
 }
 
 /** Node's advice to add `"type": "module"` is wrong for a project that a bundler builds. */

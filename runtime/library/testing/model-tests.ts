@@ -27,6 +27,7 @@ import {
 import { ModelRun, type Move, type SentMessage } from './model-run.ts';
 import type { ModelTest, ModelTests, ResultEventOf, SnapshotOptions } from './model.types.ts';
 import { ownTests } from './own-tests.ts';
+import { printableTests } from './printable.ts';
 import { unhandledRejections } from './rejections.ts';
 import { guessedModel } from './search/search-machine.ts';
 
@@ -133,10 +134,24 @@ export interface ModelTestOptions<TMachine extends AnyStateMachine> extends Omit
  */
 export function modelTests<TMachine extends AnyStateMachine>(
   machine: TMachine,
-  model: ModelTestOptions<NoInfer<TMachine>> = {},
+  options: ModelTestOptions<NoInfer<TMachine>> = {},
 ): ModelTests {
-  checkModel(model, [machine]);
-  const { events: named, sut, coverage, snapshot, durable = false, errorClasses, ...rest } = model;
+  checkModel(options, [machine]);
+  return printableTests(() => generate(machine, options));
+}
+
+function generate<TMachine extends AnyStateMachine>(
+  machine: TMachine,
+  {
+    events: named,
+    sut,
+    coverage,
+    snapshot,
+    durable = false,
+    errorClasses,
+    ...rest
+  }: ModelTestOptions<NoInfer<TMachine>>,
+): ModelTests {
   const samples = named ?? rest.samples;
   const given = { ...rest, samples: samples ?? [] } as AnyModel;
   if (sut === undefined)

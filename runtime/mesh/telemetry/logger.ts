@@ -46,7 +46,7 @@ export function createLogger(options: LoggerOptions = {}): MeshLogger {
   const write = (text: string): void => {
     const before = output.failure();
     const line = withoutPasswords(text);
-    output.write(isTerminal ? readable(line) : line);
+    output.write(isTerminal ? readable(line) : plainText(line));
     if (before !== null && output.failure() === null)
       log.warn(before, `${String(before.linesLost)} lines of this log are missing: ${before.code}`);
   };

@@ -179,5 +179,5 @@ export const ls: Run = async ({ home, out }) => {
     out.note('No alert channels are configured. Add one: mesh alerts add ADDRESS');
   else if (problems.length === 0) out.note('There are no open incidents.');
   if (channels.length + problems.length > 0 || out.json)
-    out.data(view, () => formatAlerts(view, Date.now()));
+    out.data(view, (view) => formatAlerts(view, Date.now()));
 };

@@ -83,7 +83,7 @@ async function runIn(invocation: Invocation, home: string): Promise<ExitCode> {
       const feedUrl = feed?.url ?? null;
       const all = { ...urls(mesh, adminUrl), inspectUrl, feedUrl, coordinator };
       if (out.json) out.data({ ...(await mesh.info()), ...all, demo }, () => '');
-      out.note(banner(invocation, home, demo, all));
+      out.colouredNote(banner(invocation, home, demo, all));
     },
     onStopping: () => {
       out.note(

@@ -1,15 +1,26 @@
 /** Loads the machines and test models that a command line names. */
+import { inspect } from 'node:util';
 import type { AnyStateMachine } from 'xstate';
+import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import { chartError } from '../../charts/errors.ts';
 import { loadModule, machinesOfModule } from '../../charts/load-module.ts';
 import type { ModelOptions } from '../../testing/model-paths.ts';
 import type { Invocation } from '../command.ts';
+import { EXIT } from '../exit-code.ts';
 
 /** Whether `name` is a module path rather than the name of a built-in machine. */
 export const looksLikePath = (name: string): boolean => /\/|\.[cm]?[jt]sx?(#|$)/.test(name);
 
+/** Does what Node does if a user's module throws in the background, but escapes control characters. */
+function exitAsNode(error: unknown): void {
+  if (process.listenerCount('uncaughtException') > 1) return;
+  process.stderr.write(`${plainText(inspect(error))}\n`);
+  process.exit(EXIT.failed);
+}
+
 /** Throws MESH_ERR_CHART_UNKNOWN or MESH_ERR_CHART_MODULE. */
 export async function loadMachine({ catalog }: Invocation, name: string): Promise<AnyStateMachine> {
+  process.off('uncaughtException', exitAsNode).on('uncaughtException', exitAsNode);
   if (catalog) return catalog.findMachine(name);
   if (looksLikePath(name)) return machineOfModule(name);
   throw chartError('MESH_ERR_CHART_UNKNOWN', `Cannot find the machine ${name}: it is not a path.`);

@@ -57,6 +57,11 @@ export class Output {
 
   /** Prints a message for the user on stderr. Scripts should not depend on it. */
   note(text: string): void {
+    this.colouredNote(plainText(text));
+  }
+
+  /** Like `note`, for text that the command has painted, and for an app's log lines. */
+  colouredNote(text: string): void {
     if (this.progress !== 'quiet') this.#stderr.write(colouredText(withNewline(text)));
   }
 

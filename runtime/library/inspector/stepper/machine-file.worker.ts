@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { flushCompileCache } from 'node:module';
 import { parentPort, workerData } from 'node:worker_threads';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import { machinesOfModule } from '../../charts/load-module.ts';
 import type { Position, Walk } from '../ui/stepper/wire.types.ts';
 import { replaySteps } from './replay-steps.ts';
@@ -33,7 +34,9 @@ function failureOf(error: unknown): string {
 
 // The file may start work that fails outside of its app. That does not affect its machines.
 process.on('uncaughtException', (error) => {
-  process.stderr.write(`${workerData} threw in the background: ${errorMessage(error)}\n`);
+  process.stderr.write(
+    `${workerData} threw in the background: ${plainText(errorMessage(error))}\n`,
+  );
 });
 
 /** Loads the file's packages and warms up the compiler, which take most of the time of a reload. */

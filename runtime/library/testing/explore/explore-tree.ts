@@ -3,6 +3,7 @@ import { checkedTree } from '../../../../supervisor/create-tree.ts';
 import type { TreeSpec } from '../../../../supervisor/index.ts';
 import { chartError } from '../../charts/errors.ts';
 import { checkExploration } from '../check-names.ts';
+import { printableText } from '../printable.ts';
 import { settle } from '../virtual-clock.ts';
 import { regressionTestOf, sentencesOf, sequenceDiagramOf } from './counterexample.ts';
 import type { Exploration, ExploreOptions, ExploreProgress } from './explore.types.ts';
@@ -78,7 +79,8 @@ export async function exploreTree<World>(spec: TreeSpec, given: object = {}): Pr
     if (!next) break;
     start = next;
   }
-  const { violation, at, ...found } = await search(start, moves, options);
+  const { violation: raw, at, ...found } = await search(start, moves, options);
+  const violation = raw && printableText(raw);
   await actors.checkDeterminism();
   const { mistakes } = outside;
   for (const unknown of actors.unknownPaths(found.isComplete))

@@ -5,8 +5,8 @@ import { runScript } from '../../../../support/script.ts';
 
 const OUTPUT = new URL('../../../../../runtime/library/commands/output/output.ts', import.meta.url)
   .href;
-const CONTROL = '\u001B]0;title\u0007\u009B2J';
-const ESCAPED = String.raw`\u001b]0;title\u0007\u009b2J`;
+const CONTROL = '\u001B[8m\u001B]0;title\u0007\u009B2J';
+const ESCAPED = String.raw`\u001b[8m\u001b]0;title\u0007\u009b2J`;
 
 describe('Output', () => {
   it.each(['true', 'false'])('escapes terminal control characters (json: %s)', async (json) => {
@@ -14,7 +14,7 @@ describe('Output', () => {
       import { Output } from ${JSON.stringify(OUTPUT)};
       const text = ${JSON.stringify(CONTROL)};
       const out = new Output({ json: ${json}, progress: 'tty' });
-      out.data({ text }, (value) => value.text + text);
+      out.data({ text }, (value) => value.text + text.slice(4));
       out.note(text);
       out.line(text);
       out.error(Object.assign(new Error(text), { code: 'MESH_ERR_X', cause: new Error(text) }));
