@@ -47,7 +47,7 @@ const observedIdsIn = ({ events }: AnyStateMachine): string[] =>
 
 /** Without `machines`, the names of actors are not checked. */
 export function checkModel(model: unknown, machines?: AnyStateMachine[]): void {
-  if (!machines) return checkOptions('a model', model, MODEL);
+  if (!machines?.every(isMachine)) return checkOptions('a model', model, MODEL);
   const actors = tableOf(machines.flatMap(actorNamesIn));
   const snapshots = { ...actors, ...tableOf(machines.flatMap(observedIdsIn)) };
   checkOptions('a model', model, { ...MODEL, outputs: actors, errors: actors, snapshots });
