@@ -361,7 +361,7 @@ const USES_FOLDER = {
 const DRAIN_TIMEOUT_MS = 10_000;
 
 /** The source form. All defaults are defined here. */
-const sourceSchema = z
+export const sourceSchema = z
   .strictObject({
     kind: z.literal('Spore').default('Spore'),
     name,

@@ -29,6 +29,12 @@ export const MANIFEST_FIELDS = (
   'jobTimeoutMs withoutMajority drainTimeoutMs health nutrients edge serve security identity onRenewal shmBytes mayExit'
 ).split(' ');
 
+/** The keys of an app that do not affect its package. */
+export const OUTSIDE_PACKAGE = (
+  'source project projectFromFolder formerName once after hosts instances processes strategy ' +
+  'env secrets secretsFrom initialSecrets'
+).split(' ');
+
 export const formatHostClaim = ({ host, path, port }: HostClaim): string =>
   (port === undefined ? '' : `${port}=`) + (path === '/' ? host : host + path);
 
@@ -69,7 +75,7 @@ const PROCESSES_FORM =
 
 const line = z.union([z.string(), z.array(z.string())], 'must be a string or a list of strings');
 
-const appSchema = z.looseObject({
+export const appSchema = z.looseObject({
   source: z.string('must be the path of a folder, a program or a package, or an image').min(1),
   project: nameSchema.optional(),
   projectFromFolder: z.string().optional(),

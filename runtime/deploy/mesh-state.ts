@@ -3,7 +3,6 @@ import { existsSync } from 'node:fs';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
-import type { Plan } from '../../machines/workload/plan.ts';
 import { isTrustedBy } from '../../machines/workload/spore-rules.ts';
 import { processApp } from '../../machines/workload/related-apps.ts';
 import type { AppSettings, MeshControl } from '../mesh/control/mesh-control.ts';
@@ -11,9 +10,9 @@ import { homePaths } from '../system/home.ts';
 import type { AppStatus } from '../workload/mesh-status.ts';
 import { createRepo } from '../workload/spore/repo.fs.ts';
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
-import { projectError, type Project, type WrittenApp } from './apps-file.ts';
-import { note, type DeployContext } from './deploy-context.ts';
-import { hostsIn, processesIn, settingsIn, type MeshState } from './steps.ts';
+import { projectError, type Project } from './apps-file.ts';
+import type { DeployContext } from './deploy-context.ts';
+import type { MeshState } from './steps.ts';
 
 export const ownersIn = (statuses: readonly AppStatus[]) =>
   new Map(statuses.map(({ app, deployments }) => [app, deployments[0]?.origin?.project]));
@@ -61,56 +60,4 @@ export async function readState(
       }
   }
   return { plans, settings, manifests, distrusted, owners: ownersIn(statuses) };
-}
-
-/** The apps that are not stopped, as entries of a project file. */
-export async function exportProject(
-  control: MeshControl,
-  context: DeployContext,
-): Promise<readonly WrittenApp[]> {
-  const mesh = await readState(control, context, await control.apps());
-  const { run = [], stop = [] } = Object.groupBy(mesh.plans.values(), ({ intent, ties }) =>
-    ties?.partOf === undefined ? intent : 'process',
-  );
-  if (stop.length > 0)
-    note(context, `Stopped apps are not included: ${stop.map(({ app }) => app).join(', ')}.`);
-  // The mesh does not know the dependencies, so list TCP apps first: apps connect to their
-  // databases on startup.
-  const rank = ({ digest }: Plan): number => (mesh.manifests.get(digest)?.type === 'tcp' ? 0 : 1);
-  return run.toSorted((one, other) => rank(one) - rank(other)).map((plan) => exportApp(plan, mesh));
-}
-
-const instancesOf = ({ min, max }: Plan) => (min === max ? min : { min, max });
-
-/** A count, or a table if the process has settings of its own. */
-function exportProcess(plan: Plan, mesh: MeshState): unknown {
-  const { env, secrets } = settingsIn(mesh, plan.app);
-  const instances = plan.intent === 'stop' ? 0 : instancesOf(plan);
-  const own = {
-    ...(Object.keys(env).length > 0 && { env }),
-    ...(secrets.length > 0 && { secrets }),
-  };
-  return typeof instances === 'number' && Object.keys(own).length === 0
-    ? instances
-    : { instances, ...own };
-}
-
-function exportApp(plan: Plan, mesh: MeshState): WrittenApp {
-  const { app, digest, version, strategy } = plan;
-  const project = mesh.owners?.get(app);
-  const { type, data, dataName, schedule } = mesh.manifests.get(digest) ?? {};
-  const packed = Object.entries({ version, type, data, dataName, schedule })
-    .filter(([, value]) => value !== undefined)
-    .map(([key, value]) => `${key} = ${JSON.stringify(value)}`);
-  const fields = {
-    source: digest,
-    ...(project && { project }),
-    hosts: hostsIn(plan),
-    ...(schedule === undefined && { instances: instancesOf(plan), strategy }),
-    processes: Object.fromEntries(
-      [...processesIn(mesh, plan)].map(([name, one]) => [name, exportProcess(one, mesh)]),
-    ),
-    ...settingsIn(mesh, app),
-  };
-  return { app, fields, comments: [`The package has ${packed.join(', ')}.`] };
 }

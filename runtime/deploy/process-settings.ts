@@ -23,7 +23,7 @@ export interface ProcessStep {
 /** Returns a step for each process that is written as a table. */
 export function processStepsOf(
   parent: string,
-  { processes = {} }: ProjectApp,
+  { processes = {}, secrets: inherited }: ProjectApp,
   {
     plans,
     settings,
@@ -33,7 +33,8 @@ export function processStepsOf(
     if (typeof entry === 'number') return [];
     const app = processApp(parent, name);
     const plan = plans.get(app);
-    const { env = {}, secrets = [] } = settings.get(app) ?? {};
+    // A new process starts with the secrets of its app.
+    const { env = {}, secrets = plan ? [] : inherited } = settings.get(app) ?? {};
     const range = entry.instances ?? (plan && plan.max > 0 ? undefined : { min: 1, max: 1 });
     return {
       app,

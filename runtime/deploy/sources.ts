@@ -12,6 +12,7 @@ import { findStart, findStartOfFile, type FoundStart } from '../workload/start-c
 import { runtimeOf, withPortVariables } from '../workload/start-line.ts';
 import {
   MANIFEST_FIELDS,
+  OUTSIDE_PACKAGE,
   projectError,
   readText,
   type Project,
@@ -21,11 +22,6 @@ import type { secretsIn } from './compose-file.ts';
 import { unchangedPackage, type ImageOptions } from './image-source.ts';
 import type { RunningImage } from './running-image.ts';
 import { isImageSource, isSource } from './source-kind.ts';
-
-const OUTSIDE_PACKAGE =
-  'project projectFromFolder formerName once after hosts instances processes strategy env secrets initialSecrets'.split(
-    ' ',
-  );
 
 interface Source {
   readonly app: string;
@@ -55,8 +51,16 @@ export async function publishProject(
       ? entry.source
       : image && unchangedPackage(one.path, image);
     const source = known ?? (await publish({ ...one, ...(image && { image }) }));
-    const planFields = Object.entries(entry).filter(([key]) => OUTSIDE_PACKAGE.includes(key));
-    published.set(one.app, { ...Object.fromEntries(planFields), source } as ProjectApp);
+    // The keys of a prebuilt package remain, so that they can be compared with its manifest.
+    const isPrebuilt = !one.start && !one.image;
+    const kept = Object.entries(entry).filter(
+      ([key]) => isPrebuilt || OUTSIDE_PACKAGE.includes(key),
+    );
+    published.set(one.app, {
+      ...Object.fromEntries(kept),
+      source,
+      secretsFrom: undefined,
+    } as ProjectApp);
   }
   return published;
 }
@@ -114,11 +118,6 @@ function sourceOf(file: string, app: string, project: Project): Source {
     };
   }
 
-  const [imageField] =
-    Object.entries({ entrypoint, user, volumes, files, links, once }).find(
-      ([, value]) => value !== undefined,
-    ) ?? [];
-  if (imageField !== undefined) throw sourceError(`${imageField} needs an image as the source`);
   if (Array.isArray(command))
     throw sourceError('a command must be a string, unless the source is an image');
 
@@ -135,12 +134,13 @@ function sourceOf(file: string, app: string, project: Project): Source {
   );
   const otherProcesses = sharing.flatMap(([, { process }]) => process ?? []);
   const start = isFolder ? startOfFolder(path, app, entry, otherProcesses) : fileStart;
-  if (start === undefined) {
-    if (fields.length === 0) return { app, path, start: undefined };
-    throw sourceError(
-      `${fields.map(([key]) => key).join(', ')} cannot be set for a prebuilt package, because its manifest is signed`,
-    );
-  }
+  if (start === undefined) return { app, path, start: undefined };
+
+  const [imageField] =
+    Object.entries({ entrypoint, user, volumes, files, links, once }).find(
+      ([, value]) => value !== undefined,
+    ) ?? [];
+  if (imageField !== undefined) throw sourceError(`${imageField} needs an image as the source`);
 
   const manifest = patched(start.manifest, { ...Object.fromEntries(fields), name: app });
   try {

@@ -3,18 +3,21 @@ import { isDeepStrictEqual } from 'node:util';
 import { shortDigest } from '../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
-import { processApp } from '../../machines/workload/related-apps.ts';
+import { manifestFor, processApp } from '../../machines/workload/related-apps.ts';
 import type { AppSettings, RunRequest } from '../mesh/control/mesh-control.ts';
+import { patched } from '../workload/folder-manifest.ts';
 import { scheduleProblem, scheduleOf } from '../workload/schedule.ts';
 import {
   parseHostClaim,
   formatHostClaim,
+  OUTSIDE_PACKAGE,
   withoutPort,
   projectError,
   startOrder,
   type Project,
   type ProjectApp,
 } from './apps-file.ts';
+import { packageFields } from './package-fields.ts';
 import { processStepsOf, type ProcessStep } from './process-settings.ts';
 
 export interface MeshState {
@@ -96,6 +99,18 @@ function withMovingHosts(step: Step, project: Project, { plans }: MeshState): St
   return { ...step, request: { ...request, hosts, ...(takesHosts && { takesHosts: true }) } };
 }
 
+/** An exported file repeats the settings of each prebuilt package. Returns the keys that say anything else. */
+function changedPackageKeys(app: string, entry: ProjectApp, mesh: MeshState): string[] {
+  const keys = Object.keys(entry).filter((key) => !OUTSIDE_PACKAGE.includes(key));
+  const manifest = mesh.manifests.get(entry.source);
+  if (keys.length === 0 || manifest === undefined) return keys;
+
+  const plan = mesh.plans.get(app);
+  const ties = plan?.digest === entry.source ? plan.ties : undefined;
+  const { fields } = packageFields(manifestFor(app, manifest, ties));
+  return keys.filter((key) => !isDeepStrictEqual(patched(fields[key], entry[key]), fields[key]));
+}
+
 function* findProblems(app: string, entry: ProjectApp, mesh: MeshState): Generator<string> {
   const { secrets } = settingsIn(mesh, app);
   const manifest = mesh.manifests.get(entry.source);
@@ -113,7 +128,12 @@ function* findProblems(app: string, entry: ProjectApp, mesh: MeshState): Generat
     for (const name of one.isNew ? [] : one.missingSecrets)
       yield `${one.app} needs ${name} (mesh secret set ${one.app} ${name})`;
   }
+  const changed = changedPackageKeys(app, entry, mesh).join(', ');
+  if (changed !== '')
+    yield `${changed} of ${app} cannot be set for a prebuilt package, because ${manifest ? 'its manifest is signed' : 'this server cannot compare them with its manifest'}`;
   if (manifest === undefined) return;
+  if (entry.once !== undefined && !manifest.image)
+    yield `once of ${app} needs an image as the source`;
   for (const name of Object.keys(entry.processes ?? {}))
     if (!Object.hasOwn(manifest.processes ?? {}, name)) yield `${app} has no process ${name}`;
   if (manifest.name !== app && mesh.plans.get(app)?.digest !== entry.source)

@@ -78,7 +78,7 @@ describe('mesh apply', needsSshd, () => {
     expect(await control.settings('broken')).toEqual({ env: {}, secrets: ['KEY'] });
 
     writeFileSync(file, exported.replace('"one"', '"three"'));
-    expect((await server.typeThere('apply', file, '--plan')).stdout).toContain(
+    expect((await server.type('--host', 'server', 'apply', '--plan')).stdout).toContain(
       '1 app would change',
     );
     writeFileSync(file, exported);

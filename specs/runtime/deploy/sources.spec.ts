@@ -35,7 +35,6 @@ describe('publishProject', () => {
   it.each([
     ['/absent', 'source = "absent"'],
     ['apps.toml: data: ', 'source = ".", command = "true", data = "yes"'],
-    [/data.* signed/, `source = "${'a'.repeat(64)}", data = true`],
   ])('packs nothing if a later app is refused with %s', async (message, fields) => {
     using dir = scratch();
     const project = parseProject(

@@ -4,7 +4,7 @@ import { applyProject } from '../../../deploy/apply.ts';
 import { APPS_FILE, parseProject, serializeProject, readText } from '../../../deploy/apps-file.ts';
 import type { OnProgress } from '../../../deploy/deploy-context.ts';
 import { parsePreviews } from '../../../deploy/dry-run.ts';
-import { exportProject } from '../../../deploy/mesh-state.ts';
+import { exportProject, formatExport } from '../../../deploy/export.ts';
 import { namesInMesh } from '../../../deploy/project-names.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Run } from '../../command.ts';
@@ -62,11 +62,11 @@ export const apply: Run = async (invocation) => {
 
 export const exportApps: Run = async (invocation) => {
   const { home, out } = invocation;
-  const apps = await withDeployContext(invocation, (context) =>
+  const exported = await withDeployContext(invocation, (context) =>
     exportProject(connectControl(home), context),
   );
   // TOML already escapes control characters, and the values must not be altered.
-  out.data({ apps }, () => serializeProject(apps));
+  out.data(exported, () => formatExport(exported));
 };
 
 export const convert: Run = async ({ args: { file = '' }, out }) => {
