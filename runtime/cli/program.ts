@@ -128,7 +128,8 @@ async function runCommand(spec: CommandSpec, line: CommandLine, usage: string) {
   // The lookup of short names loads seven modules, which a command such as `mesh ps` does not need.
   const mayNameApp = line.operands.length > 0 || 'app' in flags || 'for' in flags;
   const names = mayNameApp ? await import('./app-names.ts') : undefined;
-  const resolved = names?.withFullNames(ALIASES[spec.name] ?? spec.name, invocation) ?? invocation;
+  const resolved =
+    (await names?.withFullNames(ALIASES[spec.name] ?? spec.name, invocation)) ?? invocation;
 
   return run(resolved).catch((error: unknown) => {
     throw withBetterHint(error, usage);

@@ -59,4 +59,11 @@ export const CORRECTED: readonly Correction[] = [
     reason:
       "The warning about an unverified server bypassed the tree's logger, so it was missing from the application's log.",
   },
+  {
+    release: 'b6597f08',
+    file: 'specs/scenarios/apps/compose-scripts.spec.ts',
+    results: ['the name of a service > finds its app, unless another app has that name too'],
+    reason:
+      "Outside the project's folder, a short name changed the settings of the project's app, although 0.4.0 prepared a new app with the same command.",
+  },
 ];

@@ -17,6 +17,7 @@ import { imageOptions } from '../app-options.ts';
 import { onSignals } from '../../library/commands/signals.ts';
 import { readStdin } from '../stdin.ts';
 import { type CommandLine, parseCommandLine } from './command-line.ts';
+import { withFullName } from './full-name.ts';
 import { type RemoteOptions } from './named-files.ts';
 import { type Target } from './host.ts';
 import { afterMark } from './login-shell.ts';
@@ -47,6 +48,13 @@ export async function runOverSsh(target: Target, cli: Cli): Promise<ExitCode | r
   if (line?.name === 'convert') return args;
   if (line?.name === SETUP_COMMAND) return line.with(line.operands, { host });
   if (line !== undefined) await reportOutcomes(host, line.out);
+  const renamed = line && (await withFullName(host, line));
+  return renamed
+    ? forward(host, renamed, parseCommandLine(renamed, cli))
+    : forward(host, args, line);
+}
+
+async function forward(host: string, args: readonly string[], line: CommandLine | undefined) {
   if (line?.name === 'inspect') return (await import('./tunnel.ts')).inspectRemote(host, line);
   const source = line?.operands[1] ?? '';
   const isLocal = existsSync(source) || source.startsWith('docker://');

@@ -46,7 +46,7 @@ describe('the name of a service', () => {
     const appOf = async (name) => JSON.parse(await ok(run(`history ${name} --json`)))[0].app;
     await world.apply('blog');
 
-    await ok(run('env set store COLOR=red'));
+    await ok(run('env set store COLOR=red', { COMPOSE_PROJECT_NAME: 'blog' }));
     expect(await ask('store', '/COLOR')).toBe('red');
     expect(await (await fetch(`${edgeUrl}/store/`)).text()).toBe('blog-store');
     expect(await ok(run('exec store -- cat /etc/hosts'))).toMatch(
@@ -96,6 +96,11 @@ describe('the name of a service', () => {
 
     const deployer = await addUser('alice', '--app blog-store');
     expect(await ok(deployer('env ls store'))).toContain('SELF=');
+    expect(await deployer('env set store A=1')).toMatchObject({
+      exitCode: 2,
+      stderr: expect.stringContaining('mesh env set blog-store A=1\n'),
+    });
+    expect((await deployer('env set store A=1 --exact')).stderr).toContain(REFUSED);
     expect((await deployer(`run store ${digest}`)).stderr).toContain(REFUSED);
     await ok(deployer(`run blog-store ${digest} --min 0 --max 0 --origin '{"project":"other"}'`));
     expect((await control.history('blog-store'))[0].origin).toMatchObject({
@@ -111,6 +116,8 @@ describe('the name of a service', () => {
     const { stderr } = await stranger('logs store');
     expect(stderr).toContain('MESH_ERR_FABRIC_UNKNOWN_APP');
     expect(stderr).not.toContain('blog');
+    for (const line of ['env set store A=1', 'env set store B=2 --exact']) await ok(stranger(line));
+    expect((await control.settings('store')).env).toEqual({ A: '1', B: '2' });
   });
 
   it('works with --host, as does a release in a new folder', needsSshd, async () => {

@@ -13,6 +13,7 @@ import { cliError } from '../../errors.ts';
 import { appOfRepository } from '../../../deploy/git/repository.ts';
 import type { GitRequest } from '../git/hook.ts';
 import { ALIASES, withoutSynonym } from '../../aliases.ts';
+import type { TypedCommand } from '../../settings-target.ts';
 import { flagOf } from '../../serving-options.ts';
 
 interface AllowedCommand {
@@ -30,6 +31,7 @@ interface AllowedCommand {
 }
 
 const FOLLOW_OPTIONS = ['detach', 'timeout'];
+const SETTINGS_OPTIONS = ['exact', ...FOLLOW_OPTIONS];
 const RUN_OPTIONS = 'min max strategy host path env process older origin'.split(' ');
 /** These options only affect the output format. */
 const OUTPUT_OPTIONS = new Set(['json', 'progress']);
@@ -55,10 +57,10 @@ export const ALLOWED: ReadonlyMap<string, AllowedCommand> = new Map<string, Allo
   ['rollback', { needs: 'change', options: [...FOLLOW_OPTIONS, 'settings'] }],
   ['scale', { needs: 'change', options: ['min', 'max', ...FOLLOW_OPTIONS] }],
   ['stop', { needs: 'change' }],
-  ['env set', { needs: 'change', options: FOLLOW_OPTIONS }],
-  ['env ls', { needs: 'change' }],
-  ['env rm', { needs: 'change', options: FOLLOW_OPTIONS }],
-  ['secret set', { needs: 'change', options: ['as-file', 'import', ...FOLLOW_OPTIONS] }],
+  ['env set', { needs: 'change', options: SETTINGS_OPTIONS }],
+  ['env ls', { needs: 'change', options: ['exact'] }],
+  ['env rm', { needs: 'change', options: SETTINGS_OPTIONS }],
+  ['secret set', { needs: 'change', options: ['as-file', 'import', ...SETTINGS_OPTIONS] }],
   ['exec', { needs: 'change' }],
   ['job run', { needs: 'change' }],
   ['job ls', { needs: 'look' }],
@@ -88,7 +90,7 @@ type UserRequest =
   | { readonly kind: 'git'; readonly service: GitRequest['service']; readonly app: string };
 
 /** Returns the app that a name refers to in a command. */
-type FindApp = (command: string, name: string) => string;
+type FindApp = (line: TypedCommand, name: string) => string;
 
 /**
  * Parses and authorizes a request. `words` is undefined if the line uses shell features other than
@@ -143,7 +145,9 @@ function authorizeArguments(
     if (!OUTPUT_OPTIONS.has(name) && allowed.options?.includes(name) !== true)
       throw refusedError(user, `use --${name} with \`mesh ${spec.name}\``);
   if (allowed.needs !== null) {
-    if (positionals[0] !== undefined) positionals[0] = findApp(spec.name, positionals[0]);
+    const values = Object.fromEntries(options.map(({ name, value }) => [name, value ?? true]));
+    const line = { name: spec.name, operands: positionals, options: values };
+    if (positionals[0] !== undefined) positionals[0] = findApp(line, positionals[0]);
     const [app, ...operands] = positionals;
     if (app !== undefined) assertAppAllowed(user, app, allowed.needs);
     else if (allowed.isForAll !== true)

@@ -9,6 +9,11 @@ const FOLLOW: readonly OptionSpec[] = [
   { flags: '--timeout <seconds>', summary: 'maximum time to wait (default 600)' },
 ];
 
+export const EXACT: OptionSpec = {
+  flags: '--exact',
+  summary: 'use the app with exactly this name, even if it is the short name of another app',
+};
+
 export const VARIABLE: OptionSpec = {
   flags: '-e, --env <NAME=VALUE>',
   summary: 'environment variable that lasts until the next `mesh run` (see also `mesh env`)',
@@ -221,7 +226,7 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
     name: 'env set',
     summary: 'set environment variables, and redeploy the app if it is running',
     args: [APP, { name: '<variables...>', summary: 'NAME=VALUE' }],
-    options: FOLLOW,
+    options: [EXACT, ...FOLLOW],
     examples: ['mesh env set shop LOG=debug REGION=eu'],
     load: async () => (await import('./env.ts')).set,
   },
@@ -234,6 +239,7 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
         flags: '--generation <number>',
         summary: 'show the values of this generation from `mesh history`',
       },
+      EXACT,
     ],
     load: async () => (await import('./env.ts')).ls,
   },
@@ -241,7 +247,7 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
     name: 'env rm',
     summary: 'remove environment variables or secrets',
     args: [APP, { name: '<names...>', summary: 'names of variables or secrets' }],
-    options: FOLLOW,
+    options: [EXACT, ...FOLLOW],
     examples: ['mesh env rm shop LOG'],
     load: async () => (await import('./env.ts')).rm,
   },
@@ -257,6 +263,7 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
       { flags: '--import', summary: 'import NAME=VALUE lines from stdin' },
       { flags: '--from-file <file>', summary: 'read the value from a file' },
       { flags: '--as-file', summary: 'provide the secret as a file; the variable holds its path' },
+      EXACT,
       ...FOLLOW,
     ],
     examples: [

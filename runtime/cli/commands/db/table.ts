@@ -1,5 +1,6 @@
 /** The commands for databases. */
 import type { CommandSpec } from '../../command.ts';
+import { EXACT } from '../app/table.ts';
 
 export const DB_COMMANDS: readonly CommandSpec[] = [
   {
@@ -12,6 +13,7 @@ export const DB_COMMANDS: readonly CommandSpec[] = [
     ],
     options: [
       { flags: '--for <app>', summary: 'app that uses the database (required)' },
+      EXACT,
       {
         flags: '--name <name>',
         summary: 'app name of the database (default APP-db, APP-redis or APP-valkey)',

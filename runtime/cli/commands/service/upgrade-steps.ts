@@ -203,7 +203,7 @@ const STEPS_FROM_040 = [
   'If you run PHP apps, deploy them again, so that they stop serving dotfiles.',
   'If you excluded a member from a gossip group, repeat that once the others have upgraded: mesh group rotate GROUP MEMBER',
   'If a journal relies on sslmode=require to verify PostgreSQL, use sslmode=verify-full.',
-  'If a script sets variables for a new app, such as db, check that no project has an app with that short name, such as blog-db.',
+  'If a script sets variables for a new app, such as db, add --exact if a project has an app with that short name, such as blog-db.',
   'Before you upgrade the library in an app, read "From 0.4.0". Crash loops, `client`, keys with a slash and live pages behave differently.',
   'Keep secrets out of the `input` of child machines, which is now stored, and out of a Map or Set in a live view, which is now sent.',
   'Upgrade the library in every process before you use `calls`, `fields`, `log` or the paths of child machines.',
