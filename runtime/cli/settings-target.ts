@@ -1,5 +1,5 @@
 /**
- * An app can get settings before its first deployment. So in a command that changes them, `db` may mean
+ * An app can get settings before its first deployment. So in a command that adds some, `db` may mean
  * `blog-db` or a new app, and only the caller can tell which.
  */
 import { existsSync } from 'node:fs';
@@ -7,7 +7,7 @@ import { shellWord } from '../../machines/kernel/shell-word.ts';
 import type { OptionValue } from './command.ts';
 import { cliError } from './errors.ts';
 
-const CHANGES_SETTINGS = /^(?:env set|env rm|secret set|db add)$/;
+const CHANGES_SETTINGS = /^(?:env set|secret set|db add)$/;
 /** In the order in which Compose looks for them. */
 const COMPOSE_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
 

@@ -53,12 +53,10 @@ const MEANINGS = { api: ['blog-api', 'api'], db: ['blog-db', 'wiki-db', 'db'] };
 const COMMANDS = [
   `env set NAME "NEW=it's new" -d`,
   'secret set NAME NEW',
-  'env rm NAME OLD',
   'db add redis --for NAME --variable OLD',
   'secret set NAME --env-file .env',
   'secret set --import NAME',
   'config:set NAME NEW=1',
-  'secret rm NAME OLD',
 ];
 
 const pick = (values, count) =>
@@ -139,6 +137,13 @@ it('changes the app that a short name means here, or nothing', needsSshd, async 
   const inBlog = (line) => run(`mesh --host server ${line}`, PLACES[1]);
   await control.configure({ app: 'api', env: { OWN: '1' } });
   expect((await inBlog('env ls api --exact')).stdout).toContain('OWN=1');
+  // A removal cannot prepare a new app, so it takes a short name anywhere.
+  const removed = async (line) =>
+    (await run(`mesh --host server env rm ${line}`, PLACES[0])).affected;
+  expect([await removed('api OLD'), await removed('api OLD --exact')]).toEqual([
+    ['blog-api'],
+    ['api'],
+  ]);
   // The database is named after the app's name as it was typed, as it is without `--host`.
   const { digest } = (await control.status('web')).plan;
   await control.run({ app: 'api-redis', digest, anyName: true, min: 0, max: 0 });
