@@ -62,7 +62,7 @@ export const ignoredKeyText = ({ name, hint }: UnknownKey, owner: string): strin
   `\`${name}\` is not a known ${owner}, and is ignored. ${hint}`;
 
 /** Like `nearest`, but case does not count. */
-export function nearestKey(key: string, names: readonly string[]): string | undefined {
+function nearestKey(key: string, names: readonly string[]): string | undefined {
   const lowered = names.map((name) => name.toLowerCase());
   return names[lowered.indexOf(nearest(key.toLowerCase(), lowered) ?? '')];
 }

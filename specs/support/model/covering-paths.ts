@@ -2,7 +2,7 @@
 import type { AnyMachineSnapshot, AnyStateMachine, EventObject } from 'xstate';
 import { chartTransitions } from './recording-transitions.ts';
 import {
-  exploreMachine,
+  exploreModel,
   type EdgePath,
   type ModelOptions,
 } from '../../../runtime/library/testing/model-paths.ts';
@@ -25,7 +25,7 @@ export function coveringPaths<TMachine extends AnyStateMachine>(
   missing = new Set(chartTransitions(machine)),
 ): readonly Chosen<TMachine>[] {
   const chosen: Chosen<TMachine>[] = [];
-  const all = exploreMachine(machine, model).edges;
+  const all = exploreModel(machine, model).edges;
   for (const path of all.toSorted((a, b) => a.prefix.length - b.prefix.length)) {
     const froms = [path.initial, ...path.via] as unknown as readonly AnyMachineSnapshot[];
     const events = [...path.prefix, path.event];

@@ -10,7 +10,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { AnyMachineSnapshot, AnyStateMachine, EventObject } from 'xstate';
 import {
   eventsIn,
-  exploreMachine,
+  exploreModel,
   isIgnored,
   stateName,
   type Model,
@@ -148,7 +148,7 @@ export function exploreSteps<TMachine extends AnyStateMachine>(
     transition: (from, event, scope) =>
       record(from, event, scope, (own) => machine.transition(from, event, own)),
   };
-  const model = exploreMachine(recorder as TMachine, { statesMax: 5_000, ...options });
+  const model = exploreModel(recorder as TMachine, { statesMax: 5_000, ...options });
   for (const state of model.states as AnyMachineSnapshot[])
     for (const event of eventsIn(state, options))
       if (options.samples.includes(event) && isIgnored(state, event))

@@ -8,7 +8,7 @@ import { describe, expect, it } from 'vitest';
 import type { AnyMachineSnapshot, AnyStateMachine, ContextFrom } from 'xstate';
 import { ModelCoverage } from '../../../runtime/library/testing/model-coverage.ts';
 import {
-  exploreMachine,
+  exploreModel,
   type EdgePath,
   type ModelOptions,
 } from '../../../runtime/library/testing/model-paths.ts';
@@ -46,7 +46,7 @@ async function walkAll<TMachine extends AnyStateMachine>(
   const queue: (readonly [EdgePath<TMachine>, unknown])[] = [];
   let [transitions, left] = [0, 0];
   for (const model of models) {
-    const all = exploreMachine(machine, { statesMax: 5_000, ...model }).edges.filter(isLived);
+    const all = exploreModel(machine, { statesMax: 5_000, ...model }).edges.filter(isLived);
     const paths = all.filter((path) => !isWatchFailure(path));
     transitions += paths.length;
     left += all.length - paths.length;

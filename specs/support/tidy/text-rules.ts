@@ -35,6 +35,7 @@ const OTHER_READS: Readonly<Record<string, Readonly<Record<string, number>>>> = 
     'deploy/coordinator/set-manifest.ts': 6,
     'edge/tls/acme-client.ts': 1,
     'edge/tls/acme.ts': 1,
+    'library/storage/postgres/tls.postgres.ts': 2,
     'mesh/data/backup-format.ts': 1,
     'mesh/servers/membership.ts': 1,
     'mesh/servers/server-identity.ts': 3,
