@@ -4,7 +4,6 @@
  * @module client
  */
 import { matchesState, toObserver, type Observer, type Subscribable } from 'xstate';
-import { findUnknownKeys, ignoredKeyText } from '../../../machines/kernel/unknown-keys.ts';
 import type { LIVE_ERRORS } from './errors.ts';
 import {
   Feed,
@@ -81,6 +80,14 @@ const AUTHOR = /x-author-([\w-]+)/;
 const failure = (code: keyof typeof LIVE_ERRORS, message: string, more?: object): Error =>
   Object.assign(new Error(message), { code, status: 0 }, more);
 
+/** The client shares no module with the server, so it does without `checkOptions`. */
+function warnOfOption(name: string): void {
+  const names = ['fetch', 'timeoutMs'];
+  const near = names.find((one) => name.toLowerCase().includes(one.slice(0, 3)));
+  const hint = near ? `Did you mean \`${near}\`?` : `The known names are: ${names.join(', ')}.`;
+  console.warn(`\`${name}\` is not a known option of connect, and is ignored. ${hint}`);
+}
+
 /** Ends early when the network returns. */
 const sleep = (ms: number): Promise<void> =>
   new Promise((resolve) => {
@@ -105,10 +112,8 @@ export function connect(
   url: string,
   options: ConnectOptions = {},
 ): RemoteActor<unknown, unknown, Chart> {
-  findUnknownKeys(options, { fetch: true, timeoutMs: true }, (key) =>
-    console.warn(ignoredKeyText(key, 'option of connect')),
-  );
-  const { fetch: request = (...all) => fetch(...all), timeoutMs = 60_000 } = options;
+  const { fetch: request = (...all) => fetch(...all), timeoutMs = 60_000, ...unknown } = options;
+  for (const [name, value] of Object.entries(unknown)) if (value !== undefined) warnOfOption(name);
   const observers = new Set<Observer<RemoteSnapshot>>();
   /** Those who know that the ref is closed or refused. A refusal must end a `waitFor` too. */
   const completed = new WeakSet<object>();
