@@ -1,5 +1,5 @@
 /** Finds the journal of an app's keyed actors, on whichever server can read it, and watches it. */
-import { lstatSync } from 'node:fs';
+import { existsSync, lstatSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
@@ -12,6 +12,7 @@ import { hiddenFromApps, permissionsOn } from '../../workload/data/app-permissio
 import { appUser } from '../../workload/process/app-user.ts';
 import { isIn } from '../../workload/process/program.ts';
 import { createVariables } from '../../workload/secrets.fs.ts';
+import { APP_FOLDER, unpackedIn, unpackedName } from '../../workload/spore/unpacked.fs.ts';
 import { unknownApp } from '../apps/mesh-view.ts';
 import type { MeshParts } from '../compose.ts';
 import { longRoute, callServer } from '../data/transfer.ts';
@@ -175,7 +176,7 @@ export class AppActors {
   }
 
   async #databaseOf({ app, restart, digest }: Plan, variable = 'DATABASE_URL') {
-    const { fabric, secrets, services, earlier, repo } = this.#mesh;
+    const { fabric, secrets, services, earlier, repo, paths } = this.#mesh;
     const { runtime, image } = await repo.manifest(digest);
     const variables = createVariables(fabric, secrets, { services, earlier });
     const all = { ...runtime.env, ...(await variables.of({ app, restart, instance: '' })) };
@@ -191,7 +192,10 @@ export class AppActors {
       ? `${url}`.replace(`${link}`, `127.0.0.1:${await services.portOf(other, '')}`)
       : `${url}`;
     const env = Object.fromEntries(Object.entries(all).filter(([name]) => TLS_VARIABLE.test(name)));
-    return { url: reachable, env };
+    // A relative path to a CA means a file of the app.
+    const files = join(unpackedIn(paths.instances), unpackedName(digest, app), APP_FOLDER);
+    const namesFile = /[?&]ssl(?:rootcert|crl)/.test(reachable) || Object.keys(env).length > 0;
+    return { url: reachable, env, ...(namesFile && existsSync(files) && { files }) };
   }
 
   /** Only the reader resolves `file`, in a sandbox that shows nothing else of any app. */

@@ -27,6 +27,8 @@ export interface ReaderCall {
   readonly url?: string | undefined;
   /** The app's variables that configure TLS for `url`. */
   readonly env?: Readonly<Record<string, string>>;
+  /** The app's unpacked files, against which relative paths in those settings are resolved. */
+  readonly files?: string;
   readonly schema?: string | undefined;
   /** The SQLite journal, relative to `volume`. */
   readonly file?: string | undefined;
@@ -54,10 +56,13 @@ export class JournalReaders {
 
   /** Rejects with the reader's error, or with MESH_ERR_CLUSTER_UNAVAILABLE. */
   async ask(app: string, call: ReaderCall, limits: Limits): Promise<unknown> {
-    const { rights, volume, env } = call;
-    const folders: { volume?: string } = volume === undefined ? {} : { volume };
+    const { rights, volume, files, env } = call;
+    const folders = {
+      ...(volume !== undefined && { volume }),
+      ...(files !== undefined && { files }),
+    };
     const { wrapper, seen } = await confine(rights, folders, [process.execPath, CODE]);
-    const reader = this.#take(app, wrapper, JSON.stringify([wrapper, rights, volume, env]), env);
+    const reader = this.#take(app, wrapper, JSON.stringify([wrapper, rights, folders, env]), env);
     const line = await exchange(this.#clock, reader, JSON.stringify({ ...call, ...seen }), limits);
     if (typeof line !== 'string') {
       this.#end(reader);

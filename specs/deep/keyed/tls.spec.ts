@@ -7,8 +7,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { execa } from 'execa';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { deployFolder } from '../../../runtime/index.ts';
 import { connectTo } from '../../../runtime/library/storage/postgres/connections.postgres.ts';
-import { deploy, meshWorld } from '../../support/mesh/world.ts';
+import { meshWorld } from '../../support/mesh/world.ts';
 import { needs } from '../../support/needs.ts';
 import { psql, startPostgres, unprivileged } from '../../support/postgres.ts';
 import { put, scratch } from '../../support/scratch.ts';
@@ -219,6 +220,11 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
       { url: 'ssl=no-verify', env: { ...CA, PGSSLMODE: 'verify-ca' } },
       { url: REQUIRE },
     ],
+    [
+      'uses no TLS',
+      { url: 'sslmode=disable', env: { PGSSLROOTCERT: 'system' } },
+      { url: 'sslmode=disable' },
+    ],
     ['uses no TLS', { url: 'ssl=0', env: { PGSSLMODE: 'require' } }, { url: 'sslmode=disable' }],
     ['needs the file', { url: REQUIRE, env: { PGSSLROOTCERT: './missing' } }, NONE],
     ['needs the file', { url: `${REQUIRE}&sslrootcert=./missing` }, NONE],
@@ -269,7 +275,13 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
   it("applies an app's variables when the mesh reads its journal", async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
-    await deploy(mesh, await world.spore({ version: '1.0.0' }), { min: 1, max: 1 });
+    put(folder.file('app'), {
+      'server.js':
+        "require('node:http').createServer((_, response) => response.end()).listen(process.env.PORT);",
+      'mesh.json': '{ "health": { "stableMs": 0 } }',
+      'certs/ca.pem': readFileSync(folder.file('private.pem')),
+    });
+    await deployFolder(mesh, { app: 'hello', folder: folder.file('app') });
     const failureWith = async (env) => {
       await mesh.configure({ app: 'hello', env });
       return mesh.actors({ app: 'hello', method: 'overview', args: [] }).catch(String);
@@ -281,6 +293,11 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
     );
     expect(await failureWith({ PGSSLROOTCERT: '/dev/null' })).toMatch(/self-signed/);
     expect(await failureWith({ PGSSLROOTCERT: 'ca.pem' })).toMatch(/ENOENT/);
+
+    expect(await failureWith({ PGSSLROOTCERT: 'certs/ca.pem' })).toMatch(/self-signed/);
+    expect(await failureWith({ DATABASE_URL: `${urls.good}?${FULL}` })).toMatch(
+      /no keyed actor tables/,
+    );
   });
 
   it('keeps verifying a server that it has verified once', async () => {

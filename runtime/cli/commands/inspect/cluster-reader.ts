@@ -63,6 +63,7 @@ async function handleCall(call: ReaderCall): Promise<unknown> {
   if (file) process.env['TMPDIR'] = volume;
   if (file && !existsSync('/dev/fd')) symlinkSync('/proc/self/fd', '/dev/fd');
   dropPrivileges(call, file);
+  if (call.files) process.chdir(call.files);
 
   if (file && method === 'journal') return callJournal(file, args, mayLock);
   const invocation = {

@@ -44,12 +44,12 @@ function defaultFile(name: string): string | undefined {
 const caOf = (server: Server) => settingOf(server, 'sslrootcert') ?? defaultFile('root.crt');
 
 function modeOf(server: Server): string {
-  // Anyone can get a certificate from the system's CAs, so only the host name identifies a server.
-  if (settingOf(server, 'sslrootcert') === 'system') return 'verify-full';
   const { sslmode, ssl = '', requiressl } = server.parameters;
   const inUrl = sslmode ?? (requiressl === '1' ? 'require' : MODE_BY_SSL[ssl]);
   const { PGSSLMODE, PGREQUIRESSL } = process.env;
-  return inUrl ?? PGSSLMODE ?? (PGREQUIRESSL === '1' ? 'require' : 'prefer');
+  const mode = inUrl ?? PGSSLMODE ?? (PGREQUIRESSL === '1' ? 'require' : 'prefer');
+  // Anyone can get a certificate from the system's CAs, so only the host name identifies a server.
+  return settingOf(server, 'sslrootcert') === 'system' && mode !== 'disable' ? 'verify-full' : mode;
 }
 
 function readCrls(server: Server): ConnectionOptions {
