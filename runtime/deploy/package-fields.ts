@@ -7,6 +7,13 @@ import {
 import { limitsOf } from '../../machines/workload/resource-limits.schema.ts';
 import { MANIFEST_FIELDS } from './apps-file.ts';
 
+/** A manifest does not say where its command came from, so the owner needs enough to recognize it. */
+function commandIn({ runtime, image }: SporeManifest): string {
+  const words = [...(image?.entrypoint ?? []), runtime.command ?? [], ...runtime.args].flat();
+  const count = Math.max(0, words.length - 1);
+  return `${words[0] ?? 'the packed program'} with ${count} argument${count === 1 ? '' : 's'}`;
+}
+
 /**
  * Returns the keys that give a new package the same settings, and the names of those that are
  * withheld because they can contain secrets. `edge.basicAuth` keeps a placeholder that is not a valid
@@ -29,7 +36,9 @@ export function packageFields(manifest: SporeManifest) {
     nutrients: { cpu_milli: cpuMilli, memory_mb: memoryMb, processes },
   };
   const withheld = Object.entries({
-    [image ? 'any command or entrypoint' : 'any command or process']: true,
+    [`${image ? 'command and entrypoint' : 'command'} (${commandIn(manifest)})`]: true,
+    [`the commands of the processes ${Object.keys(view.processes ?? {}).join(', ')}`]:
+      view.processes,
     [image ? 'release or once' : 'release']: release,
     files: image?.files.length,
     backup,
