@@ -67,10 +67,27 @@ async function findSettingsTarget(caller: Caller, line: TypedCommand, name: stri
   return app;
 }
 
+/** A short name in `env rm` has a second meaning only if a new app of that name already has settings. */
+async function preparedApp(caller: Caller, { name, operands: [app = ''], options }: TypedCommand) {
+  if (name !== 'env rm' || options['exact'] === true) return undefined;
+  if (appsNamed(caller, name, app).visible.length === 0) return undefined;
+
+  const { connectControl } = await import('../mesh/control/client.ts');
+  const settings = await connectControl(caller.home)
+    .settings(app)
+    .catch(() => {
+      // The command itself reports a mesh that is down, and a user cannot mean settings that they may not see.
+      return undefined;
+    });
+  return settings && Object.keys(settings.env).length + settings.secrets.length > 0
+    ? app
+    : undefined;
+}
+
 /** Replaces the short names in a command's first argument, `--app` and `--for`. */
 export async function withFullNames(command: string, invocation: Invocation): Promise<Invocation> {
   const line = { name: command, operands: invocation.operands, options: invocation.options };
-  const typed = settingsTargetOf(line);
+  const typed = settingsTargetOf(line) ?? (await preparedApp(invocation, line));
   const target = typed === undefined ? typed : await findSettingsTarget(invocation, line, typed);
   const find = (name: string): string => target ?? findApp(invocation, line, name);
   const args = { ...invocation.args };

@@ -19,10 +19,11 @@ export interface TypedCommand {
 }
 
 /** The name of the app whose settings a command changes, unless `--exact` already says what it means. */
-export function settingsTargetOf({ name, operands, options }: TypedCommand): string | undefined {
-  if (!CHANGES_SETTINGS.test(name) || options['exact'] === true) return undefined;
-  return name === 'db add' ? (options['for'] as string | undefined) : operands[0];
-}
+export const settingsTargetOf = (line: TypedCommand): string | undefined =>
+  CHANGES_SETTINGS.test(line.name) && line.options['exact'] !== true ? targetOf(line) : undefined;
+
+const targetOf = ({ name, operands, options }: TypedCommand): string | undefined =>
+  name === 'db add' ? (options['for'] as string | undefined) : operands[0];
 
 export const withTarget = ({ name, operands, options }: TypedCommand, app: string): TypedCommand =>
   name === 'db add'
@@ -48,7 +49,7 @@ async function appsInFolder(): Promise<ReadonlyMap<string, unknown>> {
  * its short name, and `host` is the server. Rejects with MESH_ERR_CLI_USAGE unless there is one meaning.
  */
 export async function chooseTarget(line: TypedCommand, matches: readonly string[], host?: string) {
-  const name = settingsTargetOf(line) ?? '';
+  const name = targetOf(line) ?? '';
   let cause: unknown;
   const described = await appsInFolder().catch((error: unknown) => {
     cause = error;
@@ -68,7 +69,7 @@ export function unclearTarget(
   matches: readonly string[],
   { host, cause }: { readonly host?: string | undefined; readonly cause?: unknown } = {},
 ): Error {
-  const name = settingsTargetOf(line) ?? '';
+  const name = targetOf(line) ?? '';
   const program = host === undefined ? 'mesh' : `mesh --host ${shellWord(host)}`;
   const exact = { ...line, options: { ...line.options, exact: true } };
   const choices = [

@@ -137,13 +137,12 @@ it('changes the app that a short name means here, or nothing', needsSshd, async 
   const inBlog = (line) => run(`mesh --host server ${line}`, PLACES[1]);
   await control.configure({ app: 'api', env: { OWN: '1' } });
   expect((await inBlog('env ls api --exact')).stdout).toContain('OWN=1');
-  // A removal cannot prepare a new app, so it takes a short name anywhere.
-  const removed = async (line) =>
-    (await run(`mesh --host server env rm ${line}`, PLACES[0])).affected;
-  expect([await removed('api OLD'), await removed('api OLD --exact')]).toEqual([
-    ['blog-api'],
-    ['api'],
-  ]);
+  // A removal takes a short name anywhere, unless a new app of that name has settings.
+  const removal = (app) => `mesh --home ${server.home} env rm ${app} OLD`;
+  expect(await run(removal('api'), PLACES[0])).toMatchObject({ exitCode: 2, affected: [] });
+  expect((await run(`${removal('api')} --exact`, PLACES[0])).affected).toEqual(['api']);
+  const emptied = `mesh --home ${server.home} env rm api OLD OWN --exact && ${removal('api')}`;
+  expect((await run(emptied, PLACES[0])).affected).toEqual(['blog-api', 'api']);
   // The database is named after the app's name as it was typed, as it is without `--host`.
   const { digest } = (await control.status('web')).plan;
   await control.run({ app: 'api-redis', digest, anyName: true, min: 0, max: 0 });
