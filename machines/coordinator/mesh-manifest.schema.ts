@@ -16,6 +16,7 @@ import {
   referenceValuesSchema,
 } from './reference-values.schema.ts';
 import { revokedSchema, rootListOf, rootSchema } from './roots.ts';
+import { suggestKeys } from '../kernel/unknown-keys.ts';
 
 /** Size limit for a manifest: enough for a thousand policies with long names. */
 export const MESH_MANIFEST_BYTES_MAX = 256 * 1024;
@@ -115,7 +116,7 @@ export type { ReferenceValues } from './reference-values.schema.ts';
 
 /** Validates a manifest. Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID, listing the violations. */
 export function parseMeshManifest(value: unknown): MeshManifest {
-  const parsed = meshManifestSchema.safeParse(value);
+  const parsed = meshManifestSchema.safeParse(value, { error: suggestKeys });
   if (!parsed.success) throw manifestInvalid(findingsOf(parsed.error));
   return parsed.data;
 }

@@ -72,3 +72,11 @@ export function suggestionFor(key: string, names: readonly string[]): string {
   const near = nearestKey(key, names);
   return near === undefined ? '' : ` (did you mean ${near}?)`;
 }
+
+/** An error map for zod, which adds the nearest name to the message of a strict object. */
+export function suggestKeys({ code, keys, inst }: Record<string, unknown>): string | undefined {
+  if (code !== 'unrecognized_keys') return undefined;
+  const names = Object.keys((inst as { readonly shape?: object }).shape ?? {});
+  const listed = (keys as string[]).map((key) => `"${key}"${suggestionFor(key, names)}`);
+  return `Unrecognized key${listed.length > 1 ? 's' : ''}: ${listed.join(', ')}`;
+}

@@ -15,6 +15,7 @@ import { BINARY_PLACEHOLDER, SOCKET_PLACEHOLDER } from './placeholders.ts';
 import { builtLimitsSchema, sourceLimitsSchema } from './resource-limits.schema.ts';
 import { sporeError } from './spore-errors.ts';
 import { BINARY_BYTES_FORMAT_MAX, FILES_MAX } from './spore-limits.ts';
+import { suggestKeys } from '../kernel/unknown-keys.ts';
 
 const HOUR_MS = 3_600_000;
 /** A duration in whole milliseconds, up to an hour. */
@@ -488,7 +489,7 @@ export function parseManifestSource(
   packed: 'program' | 'folder' = 'program',
 ): z.output<typeof sporeManifestSourceSchema> {
   const schema = packed === 'folder' ? folderManifestSourceSchema : sporeManifestSourceSchema;
-  const parsed = schema.safeParse(withUnits(value));
+  const parsed = schema.safeParse(withUnits(value), { error: suggestKeys });
   if (!parsed.success) throw manifestError('manifest', parsed.error);
   const { drainTimeoutMs, type = 'web', schedule } = parsed.data;
   // One more millisecond tells an explicit value from the default. Earlier releases would refuse a new field.

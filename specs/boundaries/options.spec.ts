@@ -13,7 +13,7 @@ import { serveControl } from '../../runtime/mesh/control/server.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { systemRandom } from '../../runtime/system/random.system.ts';
 import * as supervisor from '../../supervisor/index.ts';
-import { scratch } from '../support/scratch.ts';
+import { put, scratch } from '../support/scratch.ts';
 import { publicInputs } from '../support/types/inputs.ts';
 
 const API = { ...supervisor, ...platform, ...testing, ...client };
@@ -29,7 +29,10 @@ const EXEMPT = [
     /\.(coordinator|address|client|configuration|sockets)\b|^waitForCoordinator\(0\)|^expose\(2\)\.events/,
     "another call's or library's object, which has more members",
   ],
-  [/\.manifest\b/, 'a document, whose schema refuses unknown fields'],
+  [
+    /^(verify|recover)Coordinator\(0\)\.manifest|\.manifest\..*\.(sevSnp|tdx|onRenewal)|\.manifest\.onRenewal/,
+    'parsed by the same code as the other manifests',
+  ],
   [/^journalError/, 'the details of an error that the caller is about to throw'],
   [/\.templates\..*\.keyed|^keyed\(0\)\.resume\.durability/, 'cannot be used in this place'],
   [/^MeshAPI\./, 'built by the same function as UserAPI'],
@@ -46,10 +49,10 @@ const GUARDS = [
   'PageControl.pageLink(0).person',
 ];
 /** These have always refused every unknown key. */
-const STRICT = /^ClusterOperations\.|^postgresJournal|\.calls\.\*|\.(keyed|log)$/;
+const STRICT = /^ClusterOperations\.|^postgresJournal|\.calls\.\*|\.(keyed|log)$|\.manifest\b/;
 /** These take a part of a larger set of options, and accept all of it. */
 const PARTIAL =
-  /^(testMachine|edgePaths|exploreMachine|graphOptions|childSpec|keyed)\(\d\)(\.\[\])?$|\.model$|\.change(Flags|Child)\(\d\)$|\.startChild\(\d\)$|^(start|create|startTest|explore)Tree\(0\)$/;
+  /^(childSpec|keyed)\(0\)$|\.change(Flags|Child)\(\d\)$|\.startChild\(\d\)$|^(start|create|startTest|explore)Tree\(0\)$/;
 
 const logic = setup({
   actors: { charge: fromPromise(async () => 1) },
@@ -98,8 +101,14 @@ beforeAll(async () => {
   const peer = { relay: relay.url };
   const mesh = world.use(await API.startMesh({ home: folder.file('a'), port: 0, nodes: 1, peer }));
   world.adopt(await serveControl(mesh, { home: mesh.home }), (server) => server.close());
-  const { host, port } = world.use(await API.openCoordinator({ home: folder.file('b'), port: 0 }));
+  const {
+    host,
+    port,
+    folder: coordinator,
+  } = world.use(await API.openCoordinator({ home: folder.file('b'), port: 0 }));
   const owner = world.use(await API.connectUserApi({ host, port }));
+  const { keyPath } = await API.generateKey({ name: 'ci', folder: folder.path });
+  put(folder.file('app'), { 'server.js': '' });
   Object.assign(services, {
     mesh: [mesh, await API.connectMesh({ home: mesh.home })],
     peer: [
@@ -108,6 +117,8 @@ beforeAll(async () => {
       world.use(await API.startPeer({ home: folder.file('c'), ...peer })),
     ],
     pool: [mesh.pool],
+    coordinator,
+    packing: { source: folder.file('app'), key: keyPath, out: folder.file('app.spore') },
     owner,
   });
 });
@@ -154,6 +165,8 @@ const CALLS = {
       ports,
     ),
   'postgresJournal(0)': (at) => API.postgresJournal(at({ url: 'postgres://127.0.0.1/shop' })),
+  'packSpore(0)': (at) => API.packSpore(at(services.packing)),
+  'setManifest(0)': (at) => API.setManifest(at({ folder: services.coordinator })),
   'startInspector(1)': (at) => API.startInspector([], at()),
   'waitForFlow(1)': (at) => API.waitForFlow(() => false, at({ timeoutMs: 0 })),
   'exploreTree(0)': (at) => API.exploreTree(at({ id: 'shop' })),
@@ -250,7 +263,11 @@ const { options: all } = publicInputs();
 const places = all.filter(({ id }) => !EXEMPT.some(([pattern]) => pattern.test(id)));
 
 describe.each(places.map((place) => [place.id, place]))('%s', (id, place) => {
-  const { path, keys } = place;
+  const { keys } = place;
+  // A policy is stored under a digest.
+  const path = place.path.map((step, at) =>
+    place.path[at - 1] === 'policies' ? 'a'.repeat(64) : step,
+  );
   const isStrict = STRICT.test(id);
   const tried = (key, call, others) =>
     reportsOf(key, () => call((base) => placed(base, path, { ...others, [key]: 1 })));

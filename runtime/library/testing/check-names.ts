@@ -10,11 +10,23 @@ import { checkOptions } from '../../system/check-options.ts';
 import { processLogger } from '../../system/process-logger.ts';
 import { effectName } from '../charts/chart.ts';
 
-/** A project may pass one model to all functions, so each accepts every option of `modelTests`. */
-const MODEL = fields(
-  'always events samples input id guess outputs errors snapshots serialize onThrow statesMax durable errorClasses casePer sendIgnored checkTimers sut',
-  { coverage: fields('file'), snapshot: fields('file omit') },
+const GRAPH = fields(
+  'always samples input id outputs errors snapshots serialize onThrow statesMax',
 );
+const SEARCH = { ...GRAPH, ...fields('events guess') };
+const MODELS = {
+  exploreMachine: GRAPH,
+  edgePaths: GRAPH,
+  graphOptions: GRAPH,
+  savedRelease: GRAPH,
+  testMachine: SEARCH,
+  modelTests: {
+    ...SEARCH,
+    ...fields('durable errorClasses casePer sendIgnored checkTimers sut'),
+    coverage: fields('file'),
+    snapshot: fields('file omit'),
+  },
+};
 const EXPLORATION = fields(
   'always atRest world crashes duplicates earlyTimers statesMax replay onProgress',
   { events: fields('to event id isOptional when') },
@@ -46,11 +58,15 @@ const observedIdsIn = ({ events }: AnyStateMachine): string[] =>
   events.flatMap((type) => /^xstate\.snapshot\.(.+)/.exec(String(type))?.[1] ?? []);
 
 /** Without `machines`, the names of actors are not checked. */
-export function checkModel(model: unknown, machines?: AnyStateMachine[]): void {
-  if (!machines?.every(isMachine)) return checkOptions('a model', model, MODEL);
+export function checkModel(
+  call: keyof typeof MODELS,
+  model: unknown,
+  machines?: AnyStateMachine[],
+): void {
+  if (!machines?.every(isMachine)) return checkOptions(call, model, MODELS[call]);
   const actors = tableOf(machines.flatMap(actorNamesIn));
   const snapshots = { ...actors, ...tableOf(machines.flatMap(observedIdsIn)) };
-  checkOptions('a model', model, { ...MODEL, outputs: actors, errors: actors, snapshots });
+  checkOptions(call, model, { ...MODELS[call], outputs: actors, errors: actors, snapshots });
 }
 
 const logicsIn = (spec: AnyChildSpec): unknown[] =>

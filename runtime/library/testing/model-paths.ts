@@ -148,7 +148,15 @@ export function exploreMachine<TMachine extends AnyStateMachine>(
   machine: TMachine,
   options: ModelOptions<TMachine>,
 ): Model<TMachine> {
-  checkModel(options, [machine]);
+  return exploreForUser('exploreMachine', machine, options);
+}
+
+function exploreForUser<TMachine extends AnyStateMachine>(
+  call: 'exploreMachine' | 'edgePaths',
+  machine: TMachine,
+  options: ModelOptions<TMachine>,
+): Model<TMachine> {
+  checkModel(call, options, [machine]);
   const model = exploreModel(machine, options);
   warnOfAsyncInvariants(machine.id, options as AnyModel);
   return model;
@@ -309,7 +317,7 @@ export function edgePaths<TMachine extends AnyStateMachine>(
   machine: TMachine,
   options: ModelOptions<TMachine>,
 ): readonly EdgePath<TMachine>[] {
-  return exploreMachine(machine, options).edges;
+  return exploreForUser('edgePaths', machine, options).edges;
 }
 
 /** The traversal options that the functions of `@xstate/graph` take. */
@@ -331,7 +339,7 @@ export interface GraphOptions<TMachine extends AnyStateMachine> {
 export function graphOptions<TMachine extends AnyStateMachine>(
   model: ModelOptions<TMachine>,
 ): GraphOptions<TMachine> {
-  checkModel(model);
+  checkModel('graphOptions', model);
   return {
     input: model.input,
     events: (state) =>

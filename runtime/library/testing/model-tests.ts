@@ -136,7 +136,7 @@ export function modelTests<TMachine extends AnyStateMachine>(
   machine: TMachine,
   options: ModelTestOptions<NoInfer<TMachine>> = {},
 ): ModelTests {
-  checkModel(options, [machine]);
+  checkModel('modelTests', options, [machine]);
   return printableTests(() => generate(machine, options));
 }
 

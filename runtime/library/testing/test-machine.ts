@@ -77,6 +77,7 @@ export function testMachine<TMachine extends AnyStateMachine>(
   machine: TMachine,
   given?: TestModel<NoInfer<TMachine>> | readonly TestModel<NoInfer<TMachine>>[],
 ): MachineTest {
+  checkModel('testMachine', given, [machine]);
   const { tested } = testModels(machine, given as never, 'failures');
   for (const model of [given ?? []].flat()) warnOfAsyncInvariants(machine.id, model as AnyModel);
   return tested;
@@ -102,7 +103,6 @@ export function testModels(
       given ?? { guess: startFailure(machine) !== undefined },
     ].flat();
     if (models.length === 0) throw new Error('the list of models is empty.');
-    checkModel(models, [machine]);
     const found = new ModelCoverage(machine);
     const graphs = models.map(({ events, ...rest }) => {
       const model = { ...rest, ...(events && { samples: events }) };

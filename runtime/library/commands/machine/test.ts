@@ -8,6 +8,7 @@ import { writeCoverage, writeText } from '../../charts/coverage.ts';
 import { chartError } from '../../charts/errors.ts';
 import { lcovOf } from '../../charts/lcov.ts';
 import { checkFile, snapshotMode } from '../../testing/behaviour/check-file.ts';
+import { checkModel } from '../../testing/check-names.ts';
 import type { AnyModel } from '../../testing/model-paths.ts';
 import type { SnapshotOptions } from '../../testing/model.types.ts';
 import { withOpenGuards, type Findings } from '../../testing/search/search-machine.ts';
@@ -41,6 +42,9 @@ export async function testOne(invocation: Invocation, name: string) {
   const models = await (modelName === undefined
     ? invocation.catalog?.builtInModels(name)
     : modelOf(modelName));
+
+  // The command is meant for a model that a project also passes to `modelTests`.
+  checkModel('modelTests', models, [machine]);
 
   using _console = limitConsole(invocation);
   const guessing = [models ?? {}].flat().map((model) => ({ ...model, guess: true }));

@@ -69,7 +69,7 @@ export function savedRelease(
 ): SavedRelease {
   const { model, version } = options;
   checkOptions('savedRelease', options, { model: true, version: true });
-  checkModel(model, withChildMachines([machine]));
+  checkModel('savedRelease', model, withChildMachines([machine]));
   let reached: Found[] = [];
   try {
     reached = explore(machine, model ?? {});
