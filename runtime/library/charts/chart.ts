@@ -180,6 +180,7 @@ const isAfterAction = (action: unknown, type: string): boolean =>
 
 /** A built-in action is a function with its arguments as fields. */
 function functionFields(_: string, value: unknown): unknown {
+  if (typeof value === 'bigint') return String(value);
   return typeof value === 'function' ? Object.fromEntries(Object.entries(value)) : value;
 }
 

@@ -1,6 +1,6 @@
 import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
-import { and, createMachine } from 'xstate';
+import { and, createMachine, raise } from 'xstate';
 import { chartOf, statesOf, type ChartState } from '../../../../runtime/library/charts/chart.ts';
 import { sampleMachine } from './sample-machine.ts';
 
@@ -15,6 +15,11 @@ const labels = (id: string): string[] =>
   state(id).transitions.map(({ label, targets }) => [label, ...targets].join(' > '));
 
 describe('chartOf', () => {
+  it('lists a `raise` whose event has a bigint', () => {
+    const { root } = chartOf(createMachine({ entry: raise({ type: 'deposit', wei: 0n }) }));
+    expect(root.entry).toEqual(['raise']);
+  });
+
   const isNamed = () => true;
   it.each([
     ['({ context }) => context.count > 3', 'context.count > 3'],
