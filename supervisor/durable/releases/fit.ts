@@ -35,6 +35,7 @@ import {
 } from './new-fields.ts';
 import { releaseOf } from './release.ts';
 import { entryOf, nodeAtStoredPath, renamedOf, type Renamed } from './renamed.ts';
+import { copyOfData } from '../../xstate/own-context.ts';
 import { isMachine } from '../../xstate/shape.ts';
 
 /**
@@ -575,7 +576,8 @@ class MachineFit {
   #initialFields(): InitialField[] {
     const { context } = this.#machine.config as { readonly context?: unknown };
     const stored = this.#target.saved.context;
-    if (typeof context !== 'function') return initialFields(() => context as Fields, stored);
+    if (typeof context !== 'function')
+      return initialFields(() => copyOfData(context) as Fields, stored);
 
     for (const { input, isOriginal } of this.#inputs())
       try {
