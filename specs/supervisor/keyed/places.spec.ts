@@ -1,9 +1,10 @@
-import { describe, expect, it } from 'vitest';
-import { createMachine, fromCallback } from 'xstate';
-import { keyed, openJournal } from '../../../runtime/actors.ts';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { createMachine, forwardTo, fromCallback } from 'xstate';
+import { keyed, openJournal, startTree } from '../../../runtime/actors.ts';
 import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { HOUR, billing, fail, hang, startBilling } from '../../support/billing.ts';
+import { until } from '../../support/until.ts';
 
 async function replyFrom(tree, key) {
   let reply;
@@ -135,5 +136,53 @@ describe('background work', () => {
     expect(await replyFrom(tree, 'customer')).toBe('items');
     await tree.advance(4100);
     expect(attempts).toHaveLength(5);
+  });
+});
+
+describe('an actor whose actions send to itself', () => {
+  const passing = (target) => ({
+    entry: ({ self }) => self.send({ type: 'next' }),
+    on: { next: target },
+  });
+  const booking = createMachine({
+    initial: 'idle',
+    states: {
+      idle: { on: { go: 'a' } },
+      a: passing('b'),
+      b: passing('c'),
+      c: passing('booked'),
+      booked: {},
+    },
+  });
+  const parent = createMachine(
+    { invoke: { id: 'booking', src: 'booking' }, on: { go: { actions: forwardTo('booking') } } },
+    { actors: { booking } },
+  );
+
+  describe.each([
+    ['alone', booking, ({ value }) => value],
+    ['as a child machine', parent, ({ children }) => children.booking.getSnapshot().value],
+  ])('%s', (_, logic, stateOf) => {
+    it.each([
+      ['its idle time is over', { sleepAfterMs: 0 }, {}],
+      ['its place is needed', {}, { maxChildren: 4 }],
+    ])('handles those events before it sleeps, if %s', async (__, options, limit) => {
+      // With a test tree's microtasks, these steps would be over before a place is needed.
+      const logger = vi.fn();
+      const spec = { ...keyed({ id: 'order', logic, ...options }), ...limit };
+      const tree = await startTree(spec, { journal: ':memory:', logger });
+      onTestFinished(() => tree.stop());
+      const paths = Array.from({ length: 40 }, (___, key) => `order/${key}`);
+      await Promise.all(
+        paths.map((path) =>
+          tree.sendDurably(path, { type: 'go' }, { until: 'applied', timeoutMs: 600_000 }),
+        ),
+      );
+
+      const isBooked = async (path) => stateOf(await tree.read(path)) === 'booked';
+      await until(async () => (await Promise.all(paths.map(isBooked))).every(Boolean));
+      expect(tree.countChildren('order').active).toBeLessThanOrEqual(limit.maxChildren ?? Infinity);
+      expect(logger).not.toHaveBeenCalled();
+    });
   });
 });
