@@ -11,7 +11,7 @@ import {
   NOT_STARTED,
   STOPPED,
   STOP_SIGNAL,
-  isMachine,
+  startsWork,
   type ActorInternals,
   type CustomAction,
 } from '../xstate/shape.ts';
@@ -21,10 +21,6 @@ interface ScopeInternals {
   emit: (event: EventObject) => void;
   defer(task: () => void): void;
 }
-
-/** Whether starting the actor runs user code. Starting any other actor is only a change of state. */
-export const startsWork = ({ logic }: ActorInternals): boolean =>
-  logic.start !== undefined && !isMachine(logic);
 
 /** Intercepts the effects of a new actor. */
 export function deferEffects(durability: DurableActor, cell: Cell, actor: ActorInternals): void {

@@ -55,12 +55,16 @@ export interface ActorInternals {
   readonly system: SystemInternals;
   readonly mailbox: { readonly _current: { readonly value: EventObject } | null };
   _snapshot: Snapshot<unknown>;
+  observers: Set<unknown>;
   start: () => unknown;
+  update: (snapshot: Snapshot<unknown>, event: EventObject) => void;
   _stop(): void;
   _send(event: EventObject): void;
   _error(error: unknown): void;
   /** The events that the actor has received while its start waits for a commit. */
   earlyEvents?: EventObject[] | undefined;
+  /** See `reportStartOnce`. */
+  hasReported?: boolean;
   [CELL]?: Cell;
 }
 
@@ -299,6 +303,10 @@ export function createOwnSystem(tree: SystemInternals): SystemInternals {
  */
 export const isMachine = (logic: unknown): logic is AnyStateMachine =>
   typeof logic === 'object' && logic !== null && 'idMap' in logic && 'getTransitionData' in logic;
+
+/** Whether starting the actor runs user code. Starting any other actor is only a change of state. */
+export const startsWork = ({ logic }: ActorInternals): boolean =>
+  logic.start !== undefined && !isMachine(logic);
 
 /**
  * Whether a machine explicitly handles the event in any state. Wildcards do not count, and other

@@ -68,8 +68,9 @@ describe('the pinned XState', () => {
       expect(system[name]).toBeTypeOf('function');
     expect(Object.keys(system['scheduler'] as object)).toEqual(['schedule', 'cancel', 'cancelAll']);
     const parts = actor as unknown as Record<string, unknown>;
-    for (const name of ['_stop', '_send', '_error', 'start'])
+    for (const name of ['_stop', '_send', '_error', 'start', 'update'])
       expect(parts[name]).toBeTypeOf('function');
+    expect(parts['observers']).toEqual(new Set());
     expect(parts['_processingStatus']).toBe(0);
     expect(parts['mailbox']).toHaveProperty('_current', null);
     actor.start();
