@@ -1,8 +1,19 @@
 import { expect, it } from 'vitest';
-import { assign, cancel, createMachine, raise, sendParent, sendTo } from 'xstate';
+import {
+  assign,
+  cancel,
+  createMachine,
+  fromCallback,
+  raise,
+  sendParent,
+  sendTo,
+  spawnChild,
+} from 'xstate';
 import { afterCrash, contextOf, durable, program } from '../../support/durable-world.ts';
 import { ACTOR, log, machineOf, releases } from '../../support/durable/family.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
+import { runIn } from '../../support/plans/tree-run.ts';
+import { journal as effects } from '../../support/plans/twin-run.ts';
 
 const DELAY_MS = 1_000;
 
@@ -54,6 +65,33 @@ it('delivers a delayed reply to the `self` of a sibling once, with or without a 
   await using next = await program(afterCrash(journal), peers);
   await next.clock.advance(DELAY_MS);
   expect(contextOf(next)).toEqual({ replies: 2 });
+});
+
+it('delivers a delayed event to a callback once', async () => {
+  const socket = fromCallback(({ receive }) => receive(({ type }) => effects.push(type)));
+  const dispense = sendTo('socket', { type: 'dispense' }, { delay: DELAY_MS });
+  const logic = machineOf(
+    { invoke: { id: 'socket', src: 'socket' }, on: { order: { actions: dispense } } },
+    { socket },
+  );
+  const steps = [{ type: 'order' }, DELAY_MS, DELAY_MS];
+  const expected = await runIn('createActor', logic, steps);
+  expect(await runIn('durable, restored', logic, steps)).toEqual(expected);
+});
+
+it('removes a delayed event from the record if its recipient has finished', async () => {
+  const job = machineOf({
+    initial: 'open',
+    states: { open: { after: { 1: 'over' } }, over: { type: 'final' } },
+  });
+  const entry = [
+    spawnChild('job', { id: 'job' }),
+    sendTo('job', { type: 'late' }, { delay: DELAY_MS }),
+  ];
+  const journal = new MemoryJournal();
+  await using world = await program(journal, [durable(machineOf({ entry }, { job }))]);
+  await world.clock.advance(DELAY_MS);
+  expect(JSON.parse(journal.load('root/a').record).deadlines).toBeUndefined();
 });
 
 it('warns once if a timer takes the id of a pending one', async () => {
