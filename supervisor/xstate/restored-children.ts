@@ -2,7 +2,14 @@
  * Lets a restored child continue where it was, although XState treats it as a new one. What XState
  * does not persist about a child goes into additional fields of the child's stored snapshot.
  */
-import { startsWork, type ActorInternals } from './shape.ts';
+import {
+  createActor,
+  type AnyActor,
+  type AnyActorLogic,
+  type InspectionEvent,
+  type Snapshot,
+} from 'xstate';
+import { internals, isRestoredAfterEnd, startsWork, type ActorInternals } from './shape.ts';
 
 /** Set once a promise, callback or observable has sent its first snapshot to `onSnapshot`. */
 const REPORTED = 'mesh$$reported';
@@ -12,16 +19,16 @@ export function withChildFields<Stored>(stored: Stored, child: ActorInternals): 
   return child.hasReported ? { ...stored, [REPORTED]: true } : stored;
 }
 
-/** Reverses `withChildFields`, during or after the child's construction. */
+/** Reverses `withChildFields`, before the child's logic reads its snapshot. */
 export function restoreChildFields(child: ActorInternals): void {
   if (takeField(child, REPORTED)) child.hasReported = true;
 }
 
 /** Removes the field, because most logic takes its stored snapshot for the live one. */
-function takeField({ options, _snapshot: live }: ActorInternals, name: string): unknown {
+function takeField({ options }: ActorInternals, name: string): unknown {
   const stored = options.snapshot as Record<string, unknown> | undefined;
   const value = stored?.[name];
-  if (stored && value !== undefined) Reflect.deleteProperty(live ?? stored, name);
+  if (stored && value !== undefined) Reflect.deleteProperty(stored, name);
   return value;
 }
 
@@ -43,5 +50,30 @@ export function reportStartOnce(child: ActorInternals): void {
     else child.hasReported = true;
     child.update(snapshot, event);
     child.observers = observers;
+  };
+}
+
+/** Restores an actor that is only read, and prepares its children as a tree does. */
+export function createCopy(
+  logic: AnyActorLogic,
+  snapshot: Snapshot<unknown>,
+  id?: string,
+): AnyActor {
+  const inspect = ({ type, actorRef }: InspectionEvent): void => {
+    if (type === '@xstate.actor') prepareCopy(internals(actorRef));
+  };
+  return createActor(logic, { ...(id !== undefined && { id }), snapshot, inspect });
+}
+
+function prepareCopy(actor: ActorInternals): void {
+  if (actor._parent) {
+    restoreChildFields(actor);
+    if (isRestoredAfterEnd(actor)) actor._stop();
+    return;
+  }
+
+  const { _set: set } = actor.system;
+  actor.system._set = (systemId, child) => {
+    if (!isRestoredAfterEnd(child)) set(systemId, child);
   };
 }

@@ -84,6 +84,7 @@ export interface SystemInternals {
   get(this: void, id: string): unknown;
   _relay(this: void, source: ActorInternals | undefined, target: Target, event: EventObject): void;
   _bookId(this: void): string;
+  _set(this: void, systemId: string, actor: ActorInternals): void;
   _register(this: void, sessionId: string, actor: ActorInternals): string;
   _unregister(this: void, actor: ActorInternals): void;
   _sendInspectionEvent(this: void, seen: InspectionSeen): void;
@@ -114,6 +115,13 @@ export const srcOf = ({ src }: ActorInternals): string | undefined =>
 
 /** Exposes an actor's internal fields. */
 export const internals = (actor: unknown): ActorInternals => actor as ActorInternals;
+
+/** Whether the actor is being restored although it, or a machine above it, has ended. */
+export function isRestoredAfterEnd({ options, _parent: parent }: ActorInternals): boolean {
+  if (!options.snapshot) return false;
+  const { status = 'active' } = options.snapshot as Partial<Snapshot<unknown>>;
+  return status !== 'active' || internals(parent)?._processingStatus === STOPPED;
+}
 
 /** An action as XState passes it to the executor. */
 export interface CustomAction {
@@ -259,6 +267,8 @@ class OwnSystem {
   }
 
   _set(id: string, actor: ActorInternals): void {
+    // Another child may have taken the ID since.
+    if (isRestoredAfterEnd(actor)) return;
     this.#actors ??= new Map();
     const existing = this.#actors.get(id);
     if (existing && existing !== actor)

@@ -1,10 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { fromCallback, fromObservable, fromPromise } from 'xstate';
+import { assign, fromCallback, fromObservable, fromPromise, spawnChild, toPromise } from 'xstate';
 import { afterCrash, contextOf, durable, program } from '../../support/durable-world.ts';
 import { ACTOR, log, machineOf, releases } from '../../support/durable/family.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { runIn } from '../../support/plans/tree-run.ts';
 
+const RESTORED = ['durable, restored', 'keyed, restored'] as const;
 const GO = { type: 'go' };
 
 const WORK = {
@@ -67,5 +68,67 @@ describe('the first snapshot of a child', () => {
     await using world = await program(journal, [durable(logic)]);
     await world.notify('a', 'go');
     expect(journal.load('root/a').record).not.toContain('mesh$$');
+  });
+});
+
+describe.each(RESTORED)('a child that has ended: %s', (mode) => {
+  const ENDED = {
+    finished: fromPromise(async () => 'result'),
+    failed: fromPromise(() => Promise.reject(new Error('declined'))),
+  };
+
+  it.each(Object.keys(ENDED))('tells a new subscriber that it has %s', async (src) => {
+    const wait = {
+      src: 'wait',
+      input: ({ context }) => context.ref,
+      onDone: { actions: assign({ log: ({ event }) => [event.output] }) },
+      onError: { actions: assign({ log: ({ event }) => [event.error.message] }) },
+    };
+    const logic = machineOf(
+      {
+        context: ({ spawn }) => ({ log: [], ref: spawn(src, { id: 'job' }) }),
+        initial: 'idle',
+        on: { 'xstate.error.actor.job': {} },
+        states: { idle: { on: { go: 'waiting' } }, waiting: { invoke: wait } },
+      },
+      { ...ENDED, wait: fromPromise(({ input }) => toPromise(input)) },
+    );
+    const expected = await runIn('createActor', logic, [GO]);
+    expect(await runIn(mode, logic, [GO])).toEqual(expected);
+  });
+
+  it('leaves its `systemId` to a running child that is restored before it', async () => {
+    const spawn = (src, id) => spawnChild(src, { id, systemId: 'job' });
+    const logic = machineOf(
+      {
+        entry: [spawnChild('finished', { id: 'first' }), spawn('finished', 'second')],
+        on: { go: { actions: spawn('callback', 'first') } },
+      },
+      { ...WORK, ...ENDED },
+    );
+    const expected = await runIn('createActor', logic, [GO, 1]);
+    expect(await runIn(mode, logic, [GO, 1])).toEqual(expected);
+  });
+
+  it('leaves the `systemId` of a child of its own that has never started', async () => {
+    const invoke = { src: 'callback', systemId: 'job' };
+    const brief = machineOf(
+      {
+        entry: spawnChild('callback', { id: 'job', systemId: 'job' }),
+        initial: 'over',
+        states: { over: { type: 'final' } },
+      },
+      WORK,
+    );
+    const logic = machineOf(
+      {
+        entry: spawnChild('brief', { id: 'brief' }),
+        initial: 'idle',
+        states: { idle: { on: { go: 'busy' } }, busy: { invoke } },
+      },
+      { ...WORK, brief },
+    );
+    const expected = await runIn('createActor', logic, [GO, 1]);
+    expect(await runIn(mode, logic, [GO, 1])).toEqual(expected);
   });
 });
