@@ -9,13 +9,14 @@ import { childrenOf } from './stored-refs.ts';
 
 /** Follows the child's ID in its key. Records store it. */
 const SUFFIX = /#displaced\.\d+$/;
-/** The key of a child without an ID, which becomes its ID when it is restored. */
+/** The key of a child without an ID. It becomes the child's ID if 0.5.0 has written the record. */
 const NO_ID = 'undefined';
 
 /** Called for each new or restored child, before its logic runs. */
 export function keepDisplaced(child: ActorInternals, onUnstored: (id: string) => void): void {
   if (child.options.snapshot) {
-    Object.assign(child, { id: child.id.replace(SUFFIX, '') });
+    // Records of 0.5.0 have the ID only in the key.
+    if (SUFFIX.test(child.id)) Object.assign(child, { id: child.id.replace(SUFFIX, '') });
     return;
   }
 

@@ -13,15 +13,29 @@ import { internals, isRestoredAfterEnd, startsWork, type ActorInternals } from '
 
 /** Set once a promise, callback or observable has sent its first snapshot to `onSnapshot`. */
 const REPORTED = 'mesh$$reported';
+/**
+ * The child's key in `children` and its ID, if they differ, as after `spawnChild` without an ID.
+ * XState restores a child with its key as its ID.
+ */
+const ID = 'mesh$$id';
 
 /** Returns a child's stored snapshot with the additional fields that it needs, if any. */
-export function withChildFields<Stored>(stored: Stored, child: ActorInternals): Stored {
-  return child.hasReported ? { ...stored, [REPORTED]: true } : stored;
+export function withChildFields<Stored>(
+  stored: Stored,
+  child: ActorInternals,
+  key: string,
+): Stored {
+  const withId = child.id === key ? stored : { ...stored, [ID]: [key, child.id] };
+  return child.hasReported ? { ...withId, [REPORTED]: true } : withId;
 }
 
 /** Reverses `withChildFields`, before the child's logic reads its snapshot. */
 export function restoreChildFields(child: ActorInternals): void {
   if (takeField(child, REPORTED)) child.hasReported = true;
+
+  const [key, id] = (takeField(child, ID) ?? []) as unknown[];
+  // If a release has moved the child to another key, that key is its ID.
+  if (key === child.id) Object.assign(child, { id });
 }
 
 /** Removes the field, because most logic takes its stored snapshot for the live one. */

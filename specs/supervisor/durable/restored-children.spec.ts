@@ -132,3 +132,65 @@ describe.each(RESTORED)('a child that has ended: %s', (mode) => {
     expect(await runIn(mode, logic, [GO, 1])).toEqual(expected);
   });
 });
+
+describe('the id of a restored child', () => {
+  const job = machineOf({
+    initial: 'open',
+    states: { open: { after: { 10: 'over' } }, over: { type: 'final' } },
+  });
+  const idsIn = ({ children }) => Object.values(children).map(({ id }) => id);
+
+  describe.each(RESTORED)('%s', (mode) => {
+    it.each([undefined, 7])('is in its done event if `spawnChild` got the id %s', async (id) => {
+      const done = assign({ log: ({ event }) => [event.actorId] });
+      const logic = machineOf(
+        { entry: spawnChild('job', { id }), on: { 'xstate.done.actor.*': { actions: done } } },
+        { job },
+      );
+      const expected = await runIn('createActor', logic, [GO, 10]);
+      expect(await runIn(mode, logic, [GO, 10])).toEqual(expected);
+    });
+  });
+
+  it.each(['durable', 'keyed'])('stays the same in a %s actor', async (kind) => {
+    const remember = assign({ log: ({ self }) => idsIn(self.getSnapshot()) });
+    const entry = [spawnChild('job'), spawnChild('callback'), spawnChild('promise')];
+    const logic = machineOf({ entry, on: { go: { actions: remember } } }, { ...WORK, job });
+    await using app = releases(kind);
+    await app.start(logic);
+    await app.send(ACTOR, 'go');
+    const ids = await app.logAt(ACTOR);
+
+    await app.start(logic);
+    await app.send(ACTOR, 'go');
+    expect(await app.logAt(ACTOR)).toEqual(ids);
+    expect(idsIn(await app.tree.read(ACTOR))).toEqual(ids);
+  });
+
+  it('is not given to a new child', async () => {
+    const logic = machineOf({ on: { go: { actions: spawnChild('callback') } } }, WORK);
+    const journal = new MemoryJournal();
+    await using first = await program(journal, [durable(logic)]);
+    await first.notify('a', 'go');
+
+    // Another process has generated an id that this one is about to reach.
+    const [id] = idsIn(first.tree.snapshotOf('root/a'));
+    const record = journal.load('root/a').record.replace(id, `x:${Number(id.slice(2)) + 20}`);
+    const disk = afterCrash(journal);
+    disk.commit([{ path: 'root/a', record, ids: [] }]);
+    await using next = await program(disk, [durable(logic)]);
+    for (let count = 0; count < 20; count++) await next.notify('a', 'go');
+    expect(new Set(idsIn(next.tree.snapshotOf('root/a'))).size).toBe(21);
+  });
+
+  it('is the key that `migrate` has given it', async () => {
+    const logic = machineOf({ entry: spawnChild('callback') }, WORK);
+    const journal = new MemoryJournal();
+    await using _ = await program(journal, [durable(logic)]);
+
+    const migrate = (snapshot) => ({ ...snapshot, children: { job: snapshot.children.undefined } });
+    const resume = { from: 'snapshot', version: '2', migrate };
+    await using next = await program(afterCrash(journal), [durable(logic, resume)]);
+    expect(idsIn(next.tree.snapshotOf('root/a'))).toEqual(['job']);
+  });
+});
