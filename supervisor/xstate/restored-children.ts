@@ -9,7 +9,15 @@ import {
   type InspectionEvent,
   type Snapshot,
 } from 'xstate';
-import { internals, isRestoredAfterEnd, startsWork, type ActorInternals } from './shape.ts';
+import { RESUME_COMMAND } from '../delivery/commands.ts';
+import {
+  NOT_STARTED,
+  declares,
+  internals,
+  isRestoredAfterEnd,
+  startsWork,
+  type ActorInternals,
+} from './shape.ts';
 
 /** Set once a promise, callback or observable has sent its first snapshot to `onSnapshot`. */
 const REPORTED = 'mesh$$reported';
@@ -66,6 +74,16 @@ export function reportStartOnce(child: ActorInternals): void {
     child.observers = observers;
   };
 }
+
+/**
+ * Called before a child starts, so any listener comes from the step that has spawned it. A restore
+ * does not repeat that step, but a machine that handles `mesh.resume` can subscribe again.
+ */
+export const hasUnrestorableListener = (child: ActorInternals): boolean =>
+  child.observers.size + child.eventListeners.size > 0 &&
+  child._processingStatus === NOT_STARTED &&
+  child.options.snapshot === undefined &&
+  !declares(internals(child._parent).logic, RESUME_COMMAND);
 
 /** Restores an actor that is only read, and prepares its children as a tree does. */
 export function createCopy(

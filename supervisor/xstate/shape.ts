@@ -56,6 +56,7 @@ export interface ActorInternals {
   readonly mailbox: { readonly _current: { readonly value: EventObject } | null };
   _snapshot: Snapshot<unknown>;
   observers: Set<unknown>;
+  readonly eventListeners: ReadonlyMap<string, unknown>;
   start: () => unknown;
   update: (snapshot: Snapshot<unknown>, event: EventObject) => void;
   _stop(): void;

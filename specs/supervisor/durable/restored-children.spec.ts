@@ -194,3 +194,57 @@ describe('the id of a restored child', () => {
     expect(idsIn(next.tree.snapshotOf('root/a'))).toEqual(['job']);
   });
 });
+
+describe('a listener on a child', () => {
+  const watcher = fromCallback(({ input }) => input.subscribe(() => {}).unsubscribe);
+
+  async function warningsOf(config, resume = 'snapshot') {
+    const logic = machineOf(config, { ...WORK, watcher, machine: machineOf({}) });
+    const warnings: string[] = [];
+    await using world = await program(new MemoryJournal(), [durable(logic, resume)], {
+      logger: ({ level, message }) => void (level === 'warn' && warnings.push(message)),
+    });
+    await world.notify('a', 'go');
+    await world.tree.terminateChild('root', 'a');
+    await world.tree.restartChild('root', 'a');
+    await world.notify('a', 'go');
+    return warnings;
+  }
+
+  const listening =
+    (src, listen) =>
+    ({ spawn }) => {
+      const ref = spawn(src, { id: 'job' });
+      listen(ref);
+      return { ref };
+    };
+  const subscribe = (ref) => ref.subscribe(() => {});
+  const context = listening('machine', subscribe);
+
+  it.each([
+    ['`subscribe` in the initial context', { context }],
+    ['`subscribe` on a promise', { entry: assign(listening('promise', subscribe)) }],
+    ['`on`', { entry: assign(listening('machine', (ref) => ref.on('due', () => {}))) }],
+  ])('causes one warning: %s', async (_, config) => {
+    expect(await warningsOf(config)).toEqual([expect.stringContaining('root/a/job')]);
+  });
+
+  const resubscribe = ({ context: { ref } }) => subscribe(ref);
+  const watched = {
+    context: ({ spawn }) => ({ ref: spawn('machine') }),
+    invoke: { src: 'watcher', input: ({ context: { ref } }) => ref },
+  };
+
+  it.each([
+    ['`onSnapshot`', { invoke: { src: 'machine', onSnapshot: {} } }],
+    ['a callback, which starts again', watched],
+    [
+      'a machine that handles `mesh.resume`',
+      { context, on: { 'mesh.resume': { actions: resubscribe } } },
+    ],
+    ['an actor that begins anew', { context }, { from: 'snapshot', beginAnew: () => ({}) }],
+    ['an actor that is not durable', { context }, 'fresh'],
+  ])('causes no warning if it comes from %s', async (_, config, resume?) => {
+    expect(await warningsOf(config, resume)).toEqual([]);
+  });
+});

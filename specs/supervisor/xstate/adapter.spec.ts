@@ -71,6 +71,7 @@ describe('the pinned XState', () => {
     for (const name of ['_stop', '_send', '_error', 'start', 'update'])
       expect(parts[name]).toBeTypeOf('function');
     expect(parts['observers']).toEqual(new Set());
+    expect(parts['eventListeners']).toEqual(new Map());
     expect(parts['_processingStatus']).toBe(0);
     expect(parts['mailbox']).toHaveProperty('_current', null);
     actor.start();
