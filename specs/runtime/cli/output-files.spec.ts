@@ -47,7 +47,9 @@ const OTHER_FILE_OPTIONS = [
 let dir;
 beforeAll(async () => {
   dir = scratch();
+  // The commands run in this process, whose test runner writes no snapshots in CI.
   vi.stubEnv('CI', '');
+  vi.stubEnv('UPDATE_SNAPSHOTS', '1');
   vi.stubEnv('MESH_HOME', dir.file('home'));
   put(dir.path, {
     ...SOURCES,
@@ -56,7 +58,7 @@ beforeAll(async () => {
     'next.json': '{}',
   });
   await generateKey('me', dir.path);
-  return () => dir[Symbol.dispose]();
+  return () => (vi.unstubAllEnvs(), dir[Symbol.dispose]());
 });
 
 it('has a row for each option that names a file', () => {

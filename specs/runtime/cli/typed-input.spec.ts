@@ -89,8 +89,10 @@ const AMBIGUOUS = [
 let dir;
 beforeAll(() => {
   dir = scratch();
+  // The commands run in this process, whose test runner writes no snapshots in CI.
   vi.stubEnv('CI', '');
-  return () => dir[Symbol.dispose]();
+  vi.stubEnv('UPDATE_SNAPSHOTS', '1');
+  return () => (vi.unstubAllEnvs(), dir[Symbol.dispose]());
 });
 
 const logic = createMachine({
