@@ -11,7 +11,7 @@ import { runWorlds } from './outages.ts';
 import type { RunResult } from './world.ts';
 
 const USAGE =
-  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable]';
+  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]]';
 /** Beyond this one run takes hours and gigabytes. */
 const PEERS_MAX = 1000;
 const SEEDS_MAX = 1_000_000;
@@ -40,6 +40,10 @@ function parseOptions(args: readonly string[]) {
       seconds: { type: 'string', default: '86400' },
       keyed: { type: 'boolean', default: false },
       durable: { type: 'boolean', default: false },
+      xstate: { type: 'boolean', default: false },
+      modes: { type: 'string' },
+      with: { type: 'string' },
+      without: { type: 'string' },
       outages: { type: 'boolean', default: false },
       trace: { type: 'boolean', default: false },
     },
@@ -57,6 +61,11 @@ function parseOptions(args: readonly string[]) {
     isKeyed: values.keyed,
     /** Non-keyed durable actors instead of peers. */
     isDurable: values.durable,
+    /** Generated XState programs instead of peers. */
+    isXState: values.xstate,
+    modes: values.modes,
+    withFeatures: values.with,
+    withoutFeatures: values.without,
   };
 }
 
@@ -139,6 +148,7 @@ async function runAll(
 async function main(options: Options): Promise<number> {
   if (options.isKeyed) return (await import('./keyed.ts')).runKeyedSeeds(options);
   if (options.isDurable) return (await import('./durable.ts')).runDurableSeeds(options);
+  if (options.isXState) return (await import('./xstate/command.ts')).runXStateSeeds(options);
   const most = options.peers < LARGE_PEERS ? THREADS_MAX : 1;
   const threads = Math.min(options.seeds, availableParallelism(), most);
   const runners = Array.from({ length: threads }, () => createRunner(options));

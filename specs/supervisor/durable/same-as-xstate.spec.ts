@@ -1,5 +1,4 @@
 /** @module-tag slow */
-import fc from 'fast-check';
 import {
   assign,
   createMachine,
@@ -14,25 +13,9 @@ import { startTestTree } from '../../../runtime/library/testing/index.ts';
 import { fromEventJson } from '../../../supervisor/durable/plain-json.ts';
 import { keyed, reply } from '../../../supervisor/index.ts';
 import { afterCrash, contextOf, durable, poolOf, program } from '../../support/durable-world.ts';
+import { LOOKALIKES } from '../../support/durable/lookalikes.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
-import { LOOKALIKES, families, familyOf, familyWalks } from '../../support/plans/random-family.ts';
-import { MODES, runIn } from '../../support/plans/tree-run.ts';
-import { repetitions } from '../../support/repetitions.ts';
 import { settle } from '../../support/virtual-clock.ts';
-
-describe('a machine with children', () => {
-  it.each(MODES)('behaves as with createActor: %s', async (mode) => {
-    // XState warns about events for stopped children.
-    vi.spyOn(console, 'warn').mockImplementation(() => {});
-    await fc.assert(
-      fc.asyncProperty(families, familyWalks, async (sketch, steps) => {
-        const logic = familyOf(sketch);
-        expect(await runIn(mode, logic, steps)).toEqual(await runIn('createActor', logic, steps));
-      }),
-      { numRuns: repetitions(20, 500) },
-    );
-  });
-});
 
 describe('a callback that its machine stops', () => {
   function withSocket(exit: unknown = sendTo('socket', { type: 'bye' })) {

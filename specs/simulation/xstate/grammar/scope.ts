@@ -1,0 +1,17 @@
+import type { Dice } from './dice.ts';
+
+/** What the text at one place in a machine can refer to. */
+export interface Scope {
+  readonly dice: Dice;
+  /** Whether the machine has a parent machine. */
+  readonly isChild: boolean;
+  /** The name of the machine that this machine may invoke or spawn. */
+  readonly childMachine: string | undefined;
+  /** The ids of the invocations that are active here. */
+  readonly invoked: readonly string[];
+  /** The ids of all the machine's states. */
+  readonly targets: readonly string[];
+  readonly siblings?: readonly string[] | undefined;
+  /** Whether the current event is an ordinary one, which can be forwarded. */
+  readonly canForward?: boolean;
+}

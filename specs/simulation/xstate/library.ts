@@ -1,0 +1,117 @@
+/** Evaluates the text of a program, and defines the names that it can use besides XState's. */
+import { compileFunction } from 'node:vm';
+import * as xstate from 'xstate';
+import { show, withoutIds } from './show.ts';
+import { Money, workIn } from './work.ts';
+import type { JobControls, World } from './world.ts';
+
+/** One step of a script. */
+export interface Step {
+  /** Several events are sent without a pause. */
+  readonly send?: readonly xstate.EventObject[];
+  /** Milliseconds to let pass. */
+  readonly wait?: number;
+  /** What happens to the running work that `pick` selects. */
+  readonly work?: keyof JobControls;
+  readonly pick?: number;
+}
+
+/** Ends a loop between machines. No program that is compared comes near this limit in XState. */
+const TRANSITIONS_MAX = 1000;
+
+class Declined extends Error {}
+
+/** XState finds a missing initial state only when it enters the parent, but the shrinker must not keep such a chart. */
+const setup = (implementations) => ({
+  createMachine(config) {
+    const machine = xstate.setup(implementations).createMachine(config);
+    for (const node of machine.idMap.values()) void node.initial;
+    return machine;
+  },
+});
+
+/** The fields that every machine's context starts with. */
+const start = (input) => ({
+  me: input?.me ?? 'main',
+  n: 0,
+  log: [],
+  cart: { items: [] },
+  parent: input?.parent,
+  given: input?.data,
+});
+
+const nameIn = (context, site: string): string => `${context.me}/${site}.${context.log.length}`;
+
+/** Enough rows to be stored in parts. */
+const rows = (length: number) =>
+  Array.from({ length }, (_, id) => ({ id, text: 'row '.repeat(20) }));
+
+function peek(ref: xstate.AnyActorRef | undefined): string | undefined {
+  if (!ref) return undefined;
+  const { status, value, context, output } = ref.getSnapshot();
+  return `${status} ${show(value)} ${context?.log?.length} ${show(output)}`;
+}
+
+const GUARDS = {
+  isEven: ({ context }) => context.log.length % 2 === 0,
+  isBelow: ({ context }, { limit }) => context.log.length < limit,
+  // As documented, `*` does not match the exit of a child.
+  isOrdinary: ({ context, event }) =>
+    !/^hello|^xstate\.(done|error)\.actor/.test(event.type) && context.log.length < 14,
+};
+
+const DELAYS = { short: 20, growing: ({ context }) => 10 + 5 * context.log.length };
+
+function actionsIn(world: World) {
+  const logEvent = (label: string, { context, event }) => {
+    world.activity++;
+    if (++world.transitions > TRANSITIONS_MAX) throw new Error('The program does not end.');
+
+    const { type, data, output, error, snapshot, from } = event;
+    const line = `${label} ${type} ${show({ data, output, error, snapshot, from })}`;
+    return [...context.log, withoutIds(line)];
+  };
+
+  return {
+    record: (actor: string, effect: string) => world.record(actor, effect),
+    /** A custom action. */
+    note:
+      (label: string) =>
+      ({ context, event }) =>
+        world.record(context.me, `note ${label} on ${event.type}, n=${context.n}`),
+    /** Appends the event to the context's log. */
+    seen: (label: string) => xstate.assign({ log: (args) => logEvent(label, args) }),
+    reached: (features: readonly string[]) => () => {
+      for (const feature of features) world.reached.add(feature);
+    },
+    named: {
+      actions: {
+        increment: xstate.assign({ n: ({ context }) => context.n + 1 }),
+        report: ({ context }, params) => world.record(context.me, `report ${show(params)}`),
+      },
+      guards: GUARDS,
+      delays: DELAYS,
+    },
+  };
+}
+
+export function evaluate(
+  text: string,
+  world: World,
+): { main: xstate.AnyStateMachine; script: readonly Step[] } {
+  const names = {
+    ...xstate,
+    ...actionsIn(world),
+    work: workIn(world),
+    Declined,
+    Money,
+    nameIn,
+    peek,
+    rows,
+    setup,
+    show,
+    start,
+  };
+  const body = `'use strict';\n${text}\nreturn { main, script };`;
+  return compileFunction(body, Object.keys(names))(...Object.values(names));
+}

@@ -1,0 +1,280 @@
+/**
+ * A small program for each cause of a difference, past or present. While its cause is in
+ * `KNOWN_CAUSES`, the program must differ from XState in its mode. Afterwards, it must not.
+ */
+import type { ModeName } from './modes.ts';
+
+interface PinnedProgram {
+  readonly mode: ModeName;
+  /** The fields of the top machine's config. */
+  readonly main: string;
+  /** The fields of the machine that the actor name `child` stands for. */
+  readonly child?: string;
+  readonly script: string;
+}
+
+const A = "{ send: [{ type: 'a' }] }";
+const B = "{ send: [{ type: 'b' }] }";
+
+const INPUT = "input: { me: 'worker' }";
+const spawnRef = (src: string, id = 'k') =>
+  `assign({ ref: ({ spawn }) => spawn('${src}', { id: '${id}', ${INPUT} }) })`;
+
+export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
+  'orphans-are-stopped': {
+    mode: 'supervised',
+    child: `
+      invoke: { src: 'callback', ${INPUT} },
+      on: { a: { actions: () => { throw new Error('failed'); } } }`,
+    main: `
+      invoke: { id: 'k', src: 'child', onError: { actions: seen('error') } },
+      on: { a: { actions: forwardTo('k') } }`,
+    script: A,
+  },
+  'sends-are-queued': {
+    mode: 'keyed',
+    main: `
+      on: {
+        a: { actions: sendTo(({ self }) => self, { type: 'own' }) },
+        b: { actions: seen('b') },
+        own: { actions: seen('own') },
+      }`,
+    script: "{ send: [{ type: 'a' }, { type: 'b' }] }",
+  },
+  'ref-send-to-stopping-child': {
+    mode: 'supervised',
+    child: "on: { bye: { actions: note('bye') } }",
+    main: `
+      initial: 'open',
+      states: {
+        open: {
+          invoke: { id: 'k', src: 'child', ${INPUT} },
+          on: {
+            a: {
+              target: 'closed',
+              actions: ({ self }) => self.getSnapshot().children.k.send({ type: 'bye' }),
+            },
+          },
+        },
+        closed: {},
+      }`,
+    script: A,
+  },
+  'change-in-place': {
+    mode: 'durable',
+    main: "on: { a: { actions: [({ context }) => { context.n++; }, seen('a')] } }",
+    script: A,
+  },
+  'action-sees-later-state': {
+    mode: 'durable',
+    main: `
+      initial: 'before',
+      states: {
+        before: { on: { a: 'after' } },
+        after: { entry: ({ self }) => record('main', self.getSnapshot().value) },
+      }`,
+    script: A,
+  },
+  'action-throws-late': {
+    mode: 'durable',
+    child: `
+      on: { a: { actions: [() => { throw new Error('failed'); }, sendParent({ type: 'up' })] } }`,
+    main: `
+      invoke: { id: 'k', src: 'child', onError: { actions: seen('error') } },
+      on: { a: { actions: forwardTo('k') }, up: { actions: seen('up') } }`,
+    script: A,
+  },
+  'ref-send-comes-late': {
+    mode: 'durable',
+    main: `
+      on: {
+        a: {
+          actions: [
+            ({ self }) => self.send({ type: 'first' }),
+            sendTo(({ self }) => self, { type: 'second' }),
+          ],
+        },
+        first: { actions: seen('first') },
+        second: { actions: seen('second') },
+      }`,
+    script: A,
+  },
+  'work-starts-late': {
+    mode: 'durable',
+    child: "entry: sendParent({ type: 'up' })",
+    main: `
+      invoke: [{ src: 'callbackGreets', ${INPUT} }, { src: 'child' }],
+      on: { tick: { actions: seen('tick') }, up: { actions: seen('up') } }`,
+    script: '',
+  },
+  'child-queue-waits': {
+    mode: 'durable',
+    child: `
+      entry: sendTo(({ self }) => self, { type: 'own' }),
+      on: { own: { actions: seen('own') }, b: { actions: seen('b') } }`,
+    main: `on: { a: { actions: [${spawnRef('child')}, sendTo('k', { type: 'b' })] } }`,
+    script: A,
+  },
+  'ref-send-to-stopped-child': {
+    mode: 'durable',
+    main: `
+      entry: ${spawnRef('callback')},
+      on: { a: { actions: [({ context }) => context.ref.send({ type: 'bye' }), stopChild('k')] } }`,
+    script: A,
+  },
+  'displaced-child-is-listed': {
+    mode: 'durable',
+    main: `
+      entry: [spawnChild('child'), spawnChild('child')],
+      on: { a: { actions: assign({ childCount: ({ self }) => Object.keys(self.getSnapshot().children).length }) } }`,
+    script: A,
+  },
+  'last-step-is-not-stored': {
+    mode: 'keyed',
+    main: `
+      initial: 'open',
+      states: { open: { on: { a: 'closed' } }, closed: { type: 'final' } },
+      output: () => ({ average: NaN })`,
+    script: A,
+  },
+  'bigint-in-chart': {
+    mode: 'keyed',
+    main: "on: { a: { actions: raise({ type: 'deposit', data: 10n }) } }",
+    script: A,
+  },
+  'frozen-part': {
+    mode: 'parts',
+    main: `
+      after: {
+        10: { actions: assign({ rows: () => rows(80) }) },
+        20: { actions: assign({ n: ({ context }) => (context.rows[0].n = 1) }) },
+      }`,
+    script: '{ wait: 20 }',
+  },
+  'undefined-in-message': {
+    mode: 'keyed',
+    main: "on: { a: { actions: assign({ form: ({ event }) => ({ note: 'old', ...event.patch }) }) } }",
+    script: "{ send: [{ type: 'a', patch: { note: undefined } }] }",
+  },
+  'sleep-drops-queued-events': {
+    mode: 'sleeping',
+    main: `
+      on: {
+        a: { actions: ({ self }) => self.send({ type: 'r1' }) },
+        r1: { actions: [seen('r1'), ({ self }) => self.send({ type: 'r2' })] },
+        r2: { actions: [seen('r2'), ({ self }) => self.send({ type: 'r3' })] },
+        r3: { actions: seen('r3') },
+      }`,
+    script: A,
+  },
+  'child-id-is-lost': {
+    mode: 'restored',
+    child: "after: { 10: { actions: sendParent(({ self }) => ({ type: 'up', from: self })) } }",
+    main: "entry: spawnChild('child'), on: { up: { actions: seen('up') } }",
+    script: '{ wait: 10 }',
+  },
+  'session-id-changes': {
+    mode: 'restored',
+    main: `
+      entry: assign({ session: ({ self }) => self.sessionId }),
+      on: { a: { actions: assign({ isSameSession: ({ context, self }) => context.session === self.sessionId }) } }`,
+    script: A,
+  },
+  'finished-child-never-completes': {
+    mode: 'restored',
+    main: `
+      entry: ${spawnRef('promiseNow')},
+      initial: 'idle',
+      states: {
+        idle: { on: { a: 'waiting' } },
+        waiting: {
+          invoke: {
+            src: 'promiseWaitsForRef',
+            input: ({ context }) => ({ ref: context.ref }),
+            onDone: { actions: seen('done') },
+          },
+        },
+      }`,
+    script: A,
+  },
+  'delayed-event-repeats': {
+    mode: 'restored',
+    main: `
+      invoke: { id: 'k', src: 'callback', ${INPUT} },
+      on: { a: { actions: sendTo('k', { type: 'b' }, { delay: 10 }) } }`,
+    script: `${A}, { wait: 20 }, { wait: 20 }`,
+  },
+  'snapshot-event-repeats': {
+    mode: 'restored',
+    main: `invoke: { src: 'promise', ${INPUT}, onSnapshot: { actions: seen('snapshot') } }`,
+    script: '',
+  },
+  'listener-is-lost': {
+    mode: 'restored',
+    child: "on: { a: { actions: emit({ type: 'notified' }) } }",
+    main: `
+      entry: [
+        ${spawnRef('child')},
+        ({ context, self }) => context.ref.on('notified', () => self.send({ type: 'changed' })),
+      ],
+      on: { a: { actions: forwardTo('k') }, changed: { actions: seen('changed') } }`,
+    script: A,
+  },
+  'shared-object-is-copied': {
+    mode: 'restored',
+    main: `
+      entry: assign({ chosen: ({ context }) => context.cart }),
+      on: { a: { actions: assign({ isChosen: ({ context }) => context.chosen === context.cart }) } }`,
+    script: A,
+  },
+  'getter-becomes-a-value': {
+    mode: 'restored',
+    main: `
+      entry: assign({ cart: () => ({ items: [], get size() { return this.items.length; } }) }),
+      on: { a: { actions: assign({ size: ({ context }) => (context.cart.items.push(0), context.cart.size) }) } }`,
+    script: A,
+  },
+  'error-loses-class': {
+    mode: 'restored',
+    main: `
+      entry: assign({ data: () => new Declined('card') }),
+      on: { a: { actions: assign({ isDeclined: ({ context }) => context.data instanceof Declined }) } }`,
+    script: A,
+  },
+  'stopped-child-has-no-state': {
+    mode: 'restored',
+    main: `
+      entry: ${spawnRef('child')},
+      on: {
+        a: { actions: stopChild('k') },
+        b: { actions: assign({ peeked: ({ context }) => peek(context.ref) }) },
+      }`,
+    script: `${A}, ${B}`,
+  },
+  'reused-child-id': {
+    mode: 'restored',
+    main: `on: { a: { actions: ${spawnRef('callback')} } }`,
+    script: `${A}, ${A}`,
+  },
+  'reused-timer-id': {
+    mode: 'restored',
+    main: `
+      on: {
+        a: { actions: raise({ type: 'due' }, { id: 't', delay: 50 }) },
+        due: { actions: seen('due') },
+      }`,
+    script: `${A}, ${A}, { wait: 50 }`,
+  },
+};
+
+function declaration(name: string, actors: string, fields = ''): string {
+  const machines = `setup({ ...named, actors: { ${actors} } })`;
+  return `const ${name} = ${machines}.createMachine({ context: ({ input }) => start(input), ${fields} });`;
+}
+
+export const pinnedText = ({ main, child, script }: PinnedProgram): string =>
+  [
+    declaration('child', '...work', child),
+    declaration('main', '...work, child', main),
+    `const script = [${script}];`,
+  ].join('\n');

@@ -1,0 +1,124 @@
+/** The children other than machines that a program can start. */
+import {
+  fromCallback,
+  fromEventObservable,
+  fromObservable,
+  fromPromise,
+  fromTransition,
+  waitFor,
+} from 'xstate';
+import { show } from './show.ts';
+import { World } from './world.ts';
+
+/** An instance of a class cannot be stored. */
+export class Money {
+  readonly cents: number;
+
+  constructor(cents: number) {
+    this.cents = cents;
+  }
+}
+
+function promises(world: World) {
+  /** A promise that settles when the script says so. */
+  const slow = (kind: string, outcome: (input) => Promise<unknown>, tick?: (input) => void) =>
+    fromPromise(({ input, signal }) => {
+      const { promise, resolve } = Promise.withResolvers();
+      const cancel = world.startJob(kind, input, {
+        tick: () => tick?.(input),
+        finish: () => resolve(outcome(input)),
+      });
+      signal.addEventListener('abort', cancel);
+      return promise;
+    });
+  const reportToParent = (input) => input?.parent?.send({ type: 'tick' });
+
+  return {
+    promise: slow('promise', async (input) => input?.data),
+    promiseFails: slow('promiseFails', (input) =>
+      Promise.reject(input?.data ?? new Error('call failed')),
+    ),
+    promiseReports: slow('promiseReports', async () => 'over', reportToParent),
+    promiseOfInstance: slow('promiseOfInstance', async () => new Money(3)),
+    promiseNow: fromPromise(async ({ input }) => {
+      world.record(input?.me, 'promiseNow runs');
+      return input?.data;
+    }),
+    promiseFailsNow: fromPromise(async ({ input }) => {
+      world.record(input?.me, 'promiseFailsNow runs');
+      throw new Error('call failed');
+    }),
+    promiseWaitsForRef: fromPromise(({ input, signal }) => {
+      if (!input?.ref) return Promise.resolve('no ref');
+      const reached = waitFor(input.ref, ({ context }) => context?.log?.length > 1, { signal });
+      return reached.then(
+        () => 'reached',
+        () => 'gone',
+      );
+    }),
+  };
+}
+
+function callbacks(world: World) {
+  const listener = (kind: string, { greets = false, echoes = false }) =>
+    fromCallback(({ input, sendBack, receive }) => {
+      const cancel = world.startJob(kind, input, { tick: () => sendBack({ type: 'tick' }) });
+      receive((event) => {
+        world.record(input?.me, `receives ${show(event)}`);
+        if (echoes && event.type === 'a') sendBack({ type: 'echo', data: event.data });
+      });
+      if (greets && !world.isRestarting) sendBack({ type: 'tick' });
+      return cancel;
+    });
+
+  return {
+    callback: listener('callback', { echoes: true }),
+    callbackGreets: listener('callbackGreets', { greets: true }),
+    callbackThrows: fromCallback(({ input }) => {
+      world.record(input?.me, 'callbackThrows runs');
+      throw new Error('callback failed');
+    }),
+    callbackOfInstance: fromCallback(({ input, sendBack }) => {
+      const tick = () => sendBack({ type: 'tick', data: new Money(4) });
+      return world.startJob('callbackOfInstance', input, { tick });
+    }),
+    callbackWatchesRef: fromCallback(({ input, sendBack }) => {
+      const next = () => world.isRestarting || sendBack({ type: 'changed' });
+      return input?.ref?.subscribe({ next, error() {} }).unsubscribe;
+    }),
+  };
+}
+
+function observables(world: World) {
+  const stream =
+    (kind: string, item: unknown, { startsWithItem = false } = {}) =>
+    ({ input }) => ({
+      subscribe(observer) {
+        const tick = () => observer.next(item);
+        const unsubscribe = world.startJob(kind, input, {
+          tick,
+          finish: () => observer.complete(),
+        });
+        if (startsWithItem && !world.isRestarting) tick();
+        return { unsubscribe };
+      },
+    });
+
+  return {
+    observable: fromObservable(stream('observable', 7)),
+    observableNow: fromObservable(stream('observableNow', 7, { startsWithItem: true })),
+    eventObservable: fromEventObservable(stream('eventObservable', { type: 'tick' })),
+  };
+}
+
+const countCommands = (state, { type }) => (type.length === 1 ? { total: state.total + 1 } : state);
+
+export const workIn = (world: World) => ({
+  ...promises(world),
+  ...callbacks(world),
+  ...observables(world),
+  transition: fromTransition(countCommands, () => ({ total: 0 })),
+});
+
+/** Each kind of work is a feature of the grammar. */
+export const WORK_KINDS = Object.keys(workIn(new World()));

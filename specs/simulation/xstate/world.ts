@@ -1,0 +1,54 @@
+/** The world outside a program: it records effects, and holds the promises and callbacks that wait for it. */
+import { show, withoutIds } from './show.ts';
+
+export interface JobControls {
+  /** Reports progress. */
+  readonly tick?: () => void;
+  readonly finish?: () => void;
+}
+
+export interface Job extends JobControls {
+  readonly name: string;
+}
+
+export class World {
+  /** The effects since the last step of the script, by the name of their actor. */
+  readonly effects = new Map<string, string[]>();
+  readonly running = new Set<Job>();
+  /** The features whose actions have run. */
+  readonly reached = new Set<string>();
+  /** Running work stops and starts again in a restart, as documented, so that is not recorded. */
+  isRestarting = false;
+  /** The transitions that the machines have logged. */
+  transitions = 0;
+  /** Grows for as long as the program does something. */
+  activity = 0;
+
+  record(actor: string | undefined, effect: string): void {
+    const name = withoutIds(String(actor));
+    this.effects.set(name, [...(this.effects.get(name) ?? []), withoutIds(effect)]);
+    this.activity++;
+  }
+
+  /** Lists a promise, callback or observable as running. Returns the function that cancels it. */
+  startJob(kind: string, input, { tick, finish }: JobControls): () => void {
+    const job: Job = {
+      name: `${input?.me} ${kind} ${show(input)}`,
+      tick,
+      finish: finish && (() => this.running.delete(job) && finish()),
+    };
+    this.running.add(job);
+    if (!this.isRestarting) this.record(input?.me, `${kind} starts`);
+
+    return () => {
+      if (this.running.delete(job) && !this.isRestarting) this.record(input?.me, `${kind} ends`);
+    };
+  }
+
+  /** Picks running work by its name, because the order in which it started may differ. */
+  jobsFor(control: keyof JobControls, pick: number): Job[] {
+    const jobs = [...this.running].filter((job) => job[control]);
+    const names = [...new Set(jobs.map(({ name }) => name))].sort();
+    return jobs.filter(({ name }) => name === names[pick % names.length]);
+  }
+}
