@@ -1,9 +1,10 @@
 /** Checks one seed: compares its program in each mode, and finds the cause of each difference. */
 import { causeInMessages, causeInProgram, type Layer } from './diagnosis.ts';
-import { compare, comparerOf, type Difference, type Outcome } from './difference.ts';
+import { comparerOf, type Difference, type Outcome } from './difference.ts';
 import type { FeatureOptions } from './grammar/dice.ts';
 import { childFeaturesOf, featuresOf, generate, textOf, type Program } from './grammar/program.ts';
-import { MODES, type ModeName } from './modes.ts';
+import { UNSTORABLE_VALUES } from './grammar/values.ts';
+import { MODES, isStored, type Mode, type ModeName } from './modes.ts';
 import { shrink } from './shrink.ts';
 
 export interface Finding {
@@ -22,30 +23,60 @@ export interface SeedResult {
   readonly findings: readonly Finding[];
 }
 
-/** The simplest mode of each layer. A difference that none of them shows needs a restore. */
-const PROBES = { supervised: 'supervised', stored: 'durable', keyed: 'keyed' } as const;
+/** The manual says that a stored actor refuses what these features make. */
+const UNSTORABLE_FEATURES = [
+  ...UNSTORABLE_VALUES,
+  'promiseOfInstance',
+  'callbackOfInstance',
+  'spawnInline',
+];
 
 const needsCause = (outcome: Outcome): outcome is Difference =>
   typeof outcome === 'object' && outcome.kind !== 'refused';
 
-export async function compareSeed(
+export function programFor(seed: number, name: ModeName, features: FeatureOptions = {}): Program {
+  const { features: own = {} }: Mode = MODES[name];
+  return generate(seed, {
+    with: [...(features.with ?? []), ...(own.with ?? [])],
+    without: [...(features.without ?? []), ...(own.without ?? [])],
+  });
+}
+
+function comparerFor(program: Program) {
+  const features = featuresOf(program);
+  const mayBeRefused = UNSTORABLE_FEATURES.some((feature) => features.has(feature));
+  return comparerOf(textOf(program), { mayBeRefused });
+}
+
+/** Groups the modes that have the same program for each seed. */
+export const modesByProgram = (modes: readonly ModeName[]): ModeName[][] => [
+  ...Map.groupBy(modes, (name) => (MODES[name] as Mode).features).values(),
+];
+
+async function compareSeed(
   seed: number,
   modes: readonly ModeName[],
   features: FeatureOptions = {},
 ): Promise<Map<ModeName, Outcome>> {
-  const compareIn = comparerOf(textOf(generate(seed, features)));
   const outcomes = new Map<ModeName, Outcome>();
-  for (const mode of modes) outcomes.set(mode, await compareIn(mode));
+  for (const sameModes of modesByProgram(modes)) {
+    const compareIn = comparerFor(programFor(seed, sameModes[0], features));
+    for (const mode of sameModes) outcomes.set(mode, await compareIn(MODES[mode]));
+  }
   return outcomes;
 }
 
-async function layerOf(text: string, mode: ModeName): Promise<Layer> {
-  const compareIn = comparerOf(text);
-  for (const [layer, probe] of Object.entries(PROBES)) {
-    if (layer === 'keyed' && MODES[mode].kind !== 'keyed') continue;
-    if (needsCause(await compareIn(probe))) return layer as Layer;
-  }
-  return 'restored';
+/** Tries the program in simpler versions of the mode. A difference that none of them shows needs a restore. */
+async function layerOf(program: Program, mode: Mode): Promise<Layer> {
+  const compareIn = comparerFor(program);
+  const differsAs = async (kind: Mode['kind']) => {
+    const resume = { durability: mode.resume?.durability };
+    return needsCause(await compareIn({ kind, resume, awaitsReady: mode.awaitsReady }));
+  };
+
+  if (!isStored(mode) || (await differsAs('supervised'))) return 'supervised';
+  if (await differsAs('durable')) return 'stored';
+  return mode.kind === 'keyed' && (await differsAs('keyed')) ? 'keyed' : 'restored';
 }
 
 /** Shrinks the program, without letting it drift to a difference that a message explains. */
@@ -55,7 +86,7 @@ async function shrinkTo(program: Program, mode: ModeName, original: Difference) 
   script.items = script.items.slice(0, original.step);
 
   await shrink(program, async () => {
-    const outcome = await compare(textOf(program), mode);
+    const outcome = await comparerFor(program)(MODES[mode]);
     if (!needsCause(outcome) || causeInMessages(outcome, MODES[mode])) return false;
     smallest = outcome;
     return true;
@@ -75,7 +106,7 @@ async function explain(program: Program, mode: ModeName, original: Difference) {
   const cause = causeInProgram({
     ...difference,
     mode: MODES[mode],
-    layer: await layerOf(text, mode),
+    layer: await layerOf(program, MODES[mode]),
     uses: (...names) => names.some((name) => features.has(name)),
     childUses: (...names) => names.some((name) => childFeatures.has(name)),
   });
@@ -95,7 +126,11 @@ export async function checkSeed(
     if (!needsCause(outcome)) continue;
     const key = `${outcome.step} ${outcome.fact} ${outcome.actual}`;
     if (findings.has(key)) continue;
-    findings.set(key, { seed, mode, ...(await explain(generate(seed, features), mode, outcome)) });
+    findings.set(key, {
+      seed,
+      mode,
+      ...(await explain(programFor(seed, mode, features), mode, outcome)),
+    });
   }
 
   return { outcomes, findings: [...findings.values()] };

@@ -1,9 +1,10 @@
 /** `npm run sim -- --xstate`: checks a range of seeds, and prints what differs. */
 import { checkSeed, findingText, type Finding } from './check.ts';
 import { KINDS, type Outcome } from './difference.ts';
-import { allFeatures, generate } from './grammar/program.ts';
-import { MODE_NAMES, type ModeName } from './modes.ts';
-import { reachedFeatures } from './reach.ts';
+import { allFeatures } from './grammar/program.ts';
+import { LOCAL_MODES, MODE_NAMES, type ModeName } from './modes.ts';
+import { usePostgres } from './postgres-storage.ts';
+import { reachedInSeed } from './reach.ts';
 
 interface CommandOptions {
   readonly firstSeed: number;
@@ -57,11 +58,13 @@ class Summary {
 
 /** Resolves with the exit code. */
 export async function runXStateSeeds(options: CommandOptions): Promise<number> {
-  const modes = namesIn(options.modes, MODE_NAMES) ?? MODE_NAMES;
+  const modes = namesIn(options.modes, MODE_NAMES) ?? LOCAL_MODES;
   const features = {
     with: namesIn(options.withFeatures, allFeatures()),
     without: namesIn(options.withoutFeatures, allFeatures()),
   };
+
+  await using _ = modes.includes('postgres') ? await usePostgres() : undefined;
 
   const summary = new Summary();
   const failedSeeds = new Set<number>();
@@ -74,7 +77,7 @@ export async function runXStateSeeds(options: CommandOptions): Promise<number> {
 
     for (const [mode, outcome] of outcomes) summary.addOutcome(mode, outcome);
     summary.addFindings(seed, findings);
-    summary.addFeatures(await reachedFeatures(generate(seed, features)));
+    summary.addFeatures(await reachedInSeed(seed, modes, features));
 
     for (const finding of findings) {
       if (!finding.cause) failedSeeds.add(seed);

@@ -3,7 +3,7 @@ import { ABSENT, type Difference } from './difference.ts';
 import { REF_SEND_FEATURES } from './grammar/actions.ts';
 import { KNOWN_CAUSES } from './known-causes.ts';
 import { isStored, restores, type Mode } from './modes.ts';
-import { WORK_KINDS } from './work.ts';
+import { CALL_KINDS, WORK_KINDS } from './work.ts';
 
 /** The least that a tree must do with an actor for a difference to appear. */
 export type Layer = 'supervised' | 'stored' | 'keyed' | 'restored';
@@ -25,6 +25,7 @@ const MESSAGES: Readonly<Record<string, readonly [RegExp, (mode: Mode) => boolea
   'ref-send-to-stopped-child': [/was not delivered, because that child has stopped/, isStored],
   'last-step-is-not-stored': [/its result is not stored/, isStored],
   'bigint-in-chart': [/serialize a BigInt/, isStored],
+  'observable-snapshot-is-refused': [/snapshot\._subscription/, isStored],
   'frozen-part': [/freezes the items/, isStored],
 };
 
@@ -34,6 +35,9 @@ const hasMore = ({ actual, expected }: Evidence, word: string): boolean =>
 
 const isShorter = (text: string, other: string): boolean =>
   text === ABSENT || (other !== ABSENT && text.length < other.length);
+
+const losesChildId = ({ actual }: Evidence) =>
+  /ref\(undefined\)|(actor|snapshot)\.undefined/.test(actual);
 
 const changesInPlace = ({ uses }: Evidence) => uses('mutateInAction', 'mutateField');
 
@@ -46,6 +50,8 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
         : hasMore(found, ' ends') && !hasMore(found, ' starts'),
     'ref-send-to-stopping-child': ({ uses, fact, actual, expected }) =>
       uses('childSend', 'refSend') && fact.startsWith('effects') && isShorter(actual, expected),
+    'call-reports-each-attempt': ({ uses }) =>
+      uses(...CALL_KINDS) && uses('refSubscribe', 'snapshotsOfWork', 'callbackWatchesRef'),
     'sends-are-queued': ({ uses }) => uses('sendToSelf', 'burst', ...REF_SEND_FEATURES),
   },
   stored: {
@@ -55,7 +61,8 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'action-throws-late': ({ uses }) => uses('throwInAction'),
     'ref-send-comes-late': ({ uses }) => uses(...REF_SEND_FEATURES, 'refSubscribe', 'refOn'),
     'work-starts-late': ({ uses }) => uses(...WORK_KINDS.filter((kind) => kind !== 'transition')),
-    'child-queue-waits': ({ childUses }) => childUses('machine', 'transition', 'sendToSelf'),
+    'child-queue-waits': ({ uses, childUses }) =>
+      childUses('machine', 'transition', 'sendToSelf') || (uses('machine') && uses('spawnAndSend')),
   },
   keyed: {
     'undefined-in-message': ({ uses }) => uses('patchUndefined'),
@@ -64,8 +71,10 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'change-in-place': changesInPlace,
   },
   restored: {
-    'child-id-is-lost': ({ actual }) => /ref\(undefined\)|(actor|snapshot)\.undefined/.test(actual),
+    'child-id-is-lost': losesChildId,
     'session-id-changes': ({ fact }) => fact.endsWith('isSameSession'),
+    'system-id-clashes': ({ uses, actual }) =>
+      uses('systemId') && /^error$|already exists/.test(actual),
     'getter-becomes-a-value': ({ uses }) => uses('getter'),
     'shared-object-is-copied': ({ uses }) => uses('alias'),
     'error-loses-class': ({ fact }) => fact.endsWith('isDeclined'),
@@ -92,6 +101,8 @@ export function causeInMessages({ actual, warnings }: Difference, mode: Mode): s
 }
 
 export function causeInProgram(evidence: Evidence): string | undefined {
-  const patterns = PATTERNS[evidence.layer];
+  // Every keyed actor is restored: `read` restores a copy, and the actor sleeps while a call waits.
+  const { layer } = evidence;
+  const patterns = { ...PATTERNS[layer], ...(layer === 'keyed' && PATTERNS.restored) };
   return Object.keys(patterns).find((cause) => isKnown(cause) && patterns[cause](evidence));
 }

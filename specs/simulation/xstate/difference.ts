@@ -1,12 +1,20 @@
 /** Compares a program under XState and in a tree. */
 import { MODES, type Mode, type ModeName } from './modes.ts';
-import { traceInTree, traceInXState, type Observation, type Trace } from './trace.ts';
+import { isRefusal } from './show.ts';
+import {
+  playOptionsOf,
+  traceInTree,
+  traceInXState,
+  type Observation,
+  type PlayOptions,
+  type Trace,
+} from './trace.ts';
 
 /**
  * - `silent`: the tree has logged nothing.
  * - `warned`: the tree has logged a warning, which may be about something else.
  * - `failed`: only the actor in the tree fails.
- * - `refused`: it fails because a value cannot be stored, as documented.
+ * - `refused`: it fails because the program has a value that cannot be stored, as documented.
  */
 export const KINDS = ['silent', 'warned', 'failed', 'refused'] as const;
 
@@ -20,12 +28,31 @@ export interface Difference {
   readonly warnings: readonly string[];
 }
 
-const REFUSAL = /UNSERIALISABLE|EVENT_REFUSED|LETTER_INVALID|plain data/;
 export const ABSENT = 'nothing';
 
-/** As documented, a keyed actor has no `on`. */
-const isCompared = (fact: string, mode: Mode): boolean =>
-  fact !== 'emitted' || mode.kind !== 'keyed';
+/** The custom actions in a list of effects. */
+const notesIn = (effects = ''): string[] =>
+  effects.split('; ').filter((effect) => /^(note|report) /.test(effect));
+
+function isSubsequence(some: readonly string[], all: readonly string[]): boolean {
+  let matched = 0;
+  for (const item of all) if (item === some[matched]) matched++;
+  return matched === some.length;
+}
+
+/** Allows the differences that the manual promises. */
+function agrees(fact: string, expected: Observation, actual: Observation, mode: Mode): boolean {
+  const wanted = expected.facts[fact];
+  const found = actual.facts[fact];
+
+  // A keyed actor has no `on`, and a listener is lost with its process.
+  if (fact === 'emitted' && (mode.kind === 'keyed' || actual.mayLoseEffects)) return true;
+  // A custom action runs at most once, so a kill can lose it.
+  if (fact.startsWith('effects') && actual.mayLoseEffects)
+    return isSubsequence(notesIn(found), notesIn(wanted));
+
+  return wanted === found;
+}
 
 function compareStep(
   expected: Observation,
@@ -38,12 +65,11 @@ function compareStep(
     return { kind, fact: 'failure', expected: expected.failure, actual: ABSENT };
   }
   if (actual.failure !== undefined) {
-    const failed = REFUSAL.test(actual.failure) ? 'refused' : 'failed';
-    return { kind: failed, fact: 'failure', expected: ABSENT, actual: actual.failure };
+    return { kind: 'failed', fact: 'failure', expected: ABSENT, actual: actual.failure };
   }
 
   const fact = Object.keys({ ...expected.facts, ...actual.facts }).find(
-    (name) => isCompared(name, mode) && expected.facts[name] !== actual.facts[name],
+    (name) => !agrees(name, expected, actual, mode),
   );
   if (fact === undefined) return undefined;
   return {
@@ -66,28 +92,34 @@ function firstDifference(expected: Trace, actual: Trace, mode: Mode): Difference
 export type Outcome = Difference | 'equal' | 'invalid';
 
 /** Returns a function that compares the program in any mode. XState runs the program only once. */
-export function comparerOf(text: string): (name: ModeName) => Promise<Outcome> {
+export function comparerOf(
+  text: string,
+  { mayBeRefused = false } = {},
+): (mode: Mode) => Promise<Outcome> {
   const references = new Map<string, Trace | undefined>();
-  async function reference(options: Parameters<typeof traceInXState>[1]) {
+  async function reference(options: PlayOptions) {
     const key = JSON.stringify(options);
     if (!references.has(key)) references.set(key, await traceInXState(text, options));
     return references.get(key);
   }
 
-  return async (name) => {
-    const mode: Mode = MODES[name];
-    const expected = await reference({});
+  return async (mode) => {
+    const options = playOptionsOf(mode);
+    const expected = await reference(options);
     if (!expected) return 'invalid';
 
     const actual = await traceInTree(text, mode);
     const difference = firstDifference(expected, actual, mode);
     if (!difference) return 'equal';
+    if (mayBeRefused && difference.kind === 'failed' && isRefusal(difference.actual))
+      return { ...difference, kind: 'refused' };
 
     // Events that are sent together may also arrive one by one.
-    const spaced = await reference({ isSpaced: true });
+    const spaced = await reference({ ...options, isSpaced: true });
     return spaced && !firstDifference(spaced, actual, mode) ? 'equal' : difference;
   };
 }
 
 /** Compares the text of a program, which declares `main` and `script`, in one mode. */
-export const compare = (text: string, mode: ModeName): Promise<Outcome> => comparerOf(text)(mode);
+export const compare = (text: string, mode: ModeName): Promise<Outcome> =>
+  comparerOf(text)(MODES[mode]);

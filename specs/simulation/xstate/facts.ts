@@ -19,6 +19,9 @@ export function stateFacts(snapshot: AnyMachineSnapshot, address: string): Facts
   for (const [key, field] of Object.entries(context))
     if (field !== undefined) facts[`${address} context.${key}`] = show(field);
 
+  // A response from the peer may arrive just before or after the machine finishes.
+  if (status === 'done') delete facts[`${address} context.responses`];
+
   return status === 'active' ? { ...facts, ...childFacts(children, address) } : facts;
 }
 

@@ -1,6 +1,8 @@
 /** Programs in which child machines report to their parents, hold refs to them, and come and go within a step. */
+import { checkSeed, findingText } from './check.ts';
 import type { FeatureOptions } from './grammar/dice.ts';
 import { allFeatures } from './grammar/program.ts';
+import type { ModeName } from './modes.ts';
 
 /** They use only built-in actions, and custom actions that leave a note. */
 const FEATURES = [
@@ -29,7 +31,16 @@ const FEATURES = [
   'transition',
 ];
 
-export const FAMILIES: FeatureOptions = {
+const FAMILIES: FeatureOptions = {
   with: FEATURES,
-  without: allFeatures().filter((feature) => !FEATURES.includes(feature)),
+  without: allFeatures().filter((feature) => ![...FEATURES, 'crash', 'kill'].includes(feature)),
 };
+
+/** The only known cause that these features can show. */
+const ACCEPTED_CAUSE = 'child-queue-waits';
+
+/** Describes the other differences of a seed's family, whether or not their causes are known. */
+export async function familyDifferences(seed: number, modes: readonly ModeName[]) {
+  const { findings } = await checkSeed(seed, modes, FAMILIES);
+  return findings.filter(({ cause }) => cause !== ACCEPTED_CAUSE).map(findingText);
+}

@@ -9,6 +9,7 @@ export const KNOWN_CAUSES: Readonly<Record<string, string>> = {
   'orphans-are-stopped': 'The tree stops a child that XState leaves running after its parent has failed or has lost its ref.',
   'sends-are-queued': 'An event that a machine sends to itself or to another machine of its actor is queued, so other events can overtake it.',
   'ref-send-to-stopping-child': 'A child machine never handles an event that an action sends to its ref in the step that stops it.',
+  'call-reports-each-attempt': 'A promise that is named in `calls` notifies its subscribers and `onSnapshot` of each attempt.',
 
   // In durable and keyed actors.
   'change-in-place': 'A custom action that changes the context in place runs after the commit, so later actions and the record miss the change.',
@@ -21,6 +22,7 @@ export const KNOWN_CAUSES: Readonly<Record<string, string>> = {
   'displaced-child-is-listed': 'A child whose id was given to a newer child stays in `children`, under another key.',
   'last-step-is-not-stored': 'An actor whose last step cannot be stored finishes without its result and its context.',
   'bigint-in-chart': 'A tree with keyed actors does not start if a chart raises a constant event that contains a bigint.',
+  'observable-snapshot-is-refused': 'A commit fails while an event with the snapshot of a running observable is queued.',
   'frozen-part': 'With `parts`, changing an item of a large collection in place throws.',
 
   // In keyed actors.
@@ -37,7 +39,8 @@ export const KNOWN_CAUSES: Readonly<Record<string, string>> = {
   'shared-object-is-copied': 'Two references to one object are restored as two objects.',
   'getter-becomes-a-value': 'A getter in the context is restored as the value that it had.',
   'error-loses-class': 'An error whose class is not listed in `resume.errors` is restored with a built-in class.',
-  'stopped-child-has-no-state': 'A ref to a stopped child is restored without the state of that child.',
+  'stopped-child-has-no-state': 'A ref to a stopped child is restored without its state, and a kept snapshot of it without methods such as `matches`.',
+  'system-id-clashes': 'A restore registers the `systemId` of a finished child’s own child again, so the next use of that id fails.',
   'reused-child-id': 'A child whose id was given to a newer child keeps running only until a restore.',
   'reused-timer-id': 'Of two delayed events with the same id, a restore drops the older one.',
 };

@@ -1,19 +1,36 @@
 /** Evaluates the text of a program, and defines the names that it can use besides XState's. */
 import { compileFunction } from 'node:vm';
 import * as xstate from 'xstate';
+import type { Bindings } from './bindings.ts';
+import { PEER_PATH, keepResponse, peerMachine } from './peer.ts';
 import { show, withoutIds } from './show.ts';
-import { Money, workIn } from './work.ts';
+import { CALL_KINDS, Money, workIn } from './work.ts';
 import type { JobControls, World } from './world.ts';
 
 /** One step of a script. */
 export interface Step {
   /** Several events are sent without a pause. */
   readonly send?: readonly xstate.EventObject[];
+  readonly ask?: xstate.EventObject;
   /** Milliseconds to let pass. */
   readonly wait?: number;
   /** What happens to the running work that `pick` selects. */
   readonly work?: keyof JobControls;
   readonly pick?: number;
+  /** The top machine gets an event that throws. */
+  readonly crash?: boolean;
+  /** The moment at which the process is killed during this step: see `KillSwitch`. */
+  readonly kill?: number;
+  /** The tree stops. This is the last step. */
+  readonly stop?: boolean;
+}
+
+export interface LoadedProgram {
+  readonly main: xstate.AnyStateMachine;
+  /** Undefined if the program sends no request to the second actor. */
+  readonly peer: xstate.AnyStateMachine | undefined;
+  readonly hasCalls: boolean;
+  readonly script: readonly Step[];
 }
 
 /** Ends a loop between machines. No program that is compared comes near this limit in XState. */
@@ -52,12 +69,17 @@ function peek(ref: xstate.AnyActorRef | undefined): string | undefined {
   return `${status} ${show(value)} ${context?.log?.length} ${show(output)}`;
 }
 
+/** As documented, `*` matches neither the exit of a child nor `mesh.stop`. The rest are this harness's events. */
+const NOT_ORDINARY = /^(xstate\.(done|error)\.actor|mesh\.stop|hello|response|crash)/;
+
+const fail = xstate.assign(() => {
+  throw new Error('The script has asked for a crash.');
+});
+
 const GUARDS = {
   isEven: ({ context }) => context.log.length % 2 === 0,
   isBelow: ({ context }, { limit }) => context.log.length < limit,
-  // As documented, `*` does not match the exit of a child.
-  isOrdinary: ({ context, event }) =>
-    !/^hello|^xstate\.(done|error)\.actor/.test(event.type) && context.log.length < 14,
+  isOrdinary: ({ context, event }) => !NOT_ORDINARY.test(event.type) && context.log.length < 14,
 };
 
 const DELAYS = { short: 20, growing: ({ context }) => 10 + 5 * context.log.length };
@@ -95,16 +117,17 @@ function actionsIn(world: World) {
   };
 }
 
-export function evaluate(
-  text: string,
-  world: World,
-): { main: xstate.AnyStateMachine; script: readonly Step[] } {
+export function evaluate(text: string, world: World, bindings: Bindings): LoadedProgram {
   const names = {
     ...xstate,
     ...actionsIn(world),
-    work: workIn(world),
+    work: workIn(world, bindings),
+    reply: bindings.reply,
+    peer: ({ system }) => bindings.actorAt(system, PEER_PATH),
     Declined,
     Money,
+    fail,
+    keepResponse,
     nameIn,
     peek,
     rows,
@@ -113,5 +136,9 @@ export function evaluate(
     start,
   };
   const body = `'use strict';\n${text}\nreturn { main, script };`;
-  return compileFunction(body, Object.keys(names))(...Object.values(names));
+  const { main, script } = compileFunction(body, Object.keys(names))(...Object.values(names));
+
+  const peer = text.includes('sendTo(peer') ? peerMachine(bindings) : undefined;
+  const hasCalls = CALL_KINDS.some((kind) => text.includes(`'${kind}'`));
+  return { main, peer, hasCalls, script };
 }

@@ -1,5 +1,8 @@
 /** The ways to run a program in a tree. None of them should change what the program does. */
 import type { ResumeOptions } from '../../../supervisor/index.ts';
+import { REF_SEND_FEATURES } from './grammar/actions.ts';
+import type { FeatureOptions } from './grammar/dice.ts';
+import { UNSTORABLE_VALUES } from './grammar/values.ts';
 
 export interface Mode {
   readonly kind: 'supervised' | 'pooled' | 'durable' | 'keyed';
@@ -10,7 +13,42 @@ export interface Mode {
   readonly sleeps?: boolean;
   /** After every step of the script, the process is killed or stopped, and a new one starts. */
   readonly restarts?: boolean;
+  /** The child spec has `ready`, and the script runs while the tree waits for it. */
+  readonly awaitsReady?: boolean;
+  /** The script's `crash` steps take place. The other modes skip them. */
+  readonly crashes?: boolean;
+  /** The script's `kill` moments take effect. Events are sent with an id, and repeated after a kill. */
+  readonly isKilledInSteps?: boolean;
+  readonly isInPostgres?: boolean;
+  /** Changes the program of each seed in this mode. */
+  readonly features?: FeatureOptions;
 }
+
+const WITH_CRASHES = { crashes: true, features: { with: ['crash'] } };
+
+const WITH_KILLS = {
+  isKilledInSteps: true,
+  features: {
+    with: ['kill'],
+    // A kill may lose a custom action and repeat the start of any work, so neither may affect the state.
+    without: [
+      ...REF_SEND_FEATURES,
+      ...[
+        'mutateField',
+        'mutateInAction',
+        'throwInAction',
+        'refOn',
+        'refSubscribe',
+        'spawnAndSend',
+      ],
+      ...['promiseNow', 'promiseFailsNow', 'promiseWaitsForRef', 'call', 'callFails'],
+      ...['callback', 'callbackGreets', 'callbackThrows', 'callbackWatchesRef', 'observableNow'],
+      ...['snapshotsOfWork', 'ask', 'burst'],
+      // A kill may also lose a message that is not plain data.
+      ...UNSTORABLE_VALUES,
+    ],
+  },
+};
 
 export const MODES = {
   supervised: { kind: 'supervised' },
@@ -28,13 +66,29 @@ export const MODES = {
   sleeping: { kind: 'keyed', sleeps: true },
   // An actor with a running promise does not sleep, but it can move to another process.
   moved: { kind: 'keyed', isPlanned: true, sleeps: true, restarts: true, resume: { parts: true } },
+
+  gated: { kind: 'supervised', awaitsReady: true },
+  gatedRestored: { kind: 'durable', awaitsReady: true, restarts: true },
+
+  crashed: { kind: 'supervised', ...WITH_CRASHES },
+  crashedDurable: { kind: 'durable', ...WITH_CRASHES },
+  crashedKeyed: { kind: 'keyed', ...WITH_CRASHES },
+  killed: { kind: 'durable', ...WITH_KILLS },
+  killedKeyed: { kind: 'keyed', ...WITH_KILLS },
+
+  postgres: { kind: 'keyed', isInPostgres: true, sleeps: true, resume: { parts: true } },
 } as const satisfies Record<string, Mode>;
 
 export type ModeName = keyof typeof MODES;
 
 export const MODE_NAMES = Object.keys(MODES) as ModeName[];
 
+/** The modes that need no server. */
+export const LOCAL_MODES = MODE_NAMES.filter((name) => !('isInPostgres' in MODES[name]));
+
 export const isStored = ({ kind }: Mode): boolean => kind === 'durable' || kind === 'keyed';
 
-/** Whether the actor is ever loaded from its record. */
-export const restores = (mode: Mode): boolean => Boolean(mode.restarts || mode.sleeps);
+/** Whether the actor may be loaded from its record. */
+export const restores = (mode: Mode): boolean =>
+  mode.kind === 'keyed' ||
+  (mode.kind === 'durable' && Boolean(mode.restarts || mode.crashes || mode.isKilledInSteps));

@@ -60,6 +60,11 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       }`,
     script: A,
   },
+  'call-reports-each-attempt': {
+    mode: 'supervised',
+    main: `invoke: { src: 'call', ${INPUT}, onSnapshot: { actions: seen('snapshot') } }`,
+    script: '{ wait: 30 }',
+  },
   'change-in-place': {
     mode: 'durable',
     main: "on: { a: { actions: [({ context }) => { context.n++; }, seen('a')] } }",
@@ -141,6 +146,11 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     mode: 'keyed',
     main: "on: { a: { actions: raise({ type: 'deposit', data: 10n }) } }",
     script: A,
+  },
+  'observable-snapshot-is-refused': {
+    mode: 'batched',
+    main: `invoke: { src: 'eventObservable', ${INPUT}, onSnapshot: { actions: seen('snapshot') } }`,
+    script: '',
   },
   'frozen-part': {
     mode: 'parts',
@@ -250,6 +260,19 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
         b: { actions: assign({ peeked: ({ context }) => peek(context.ref) }) },
       }`,
     script: `${A}, ${B}`,
+  },
+  'system-id-clashes': {
+    mode: 'restored',
+    child: `
+      initial: 'open',
+      states: {
+        open: { after: { 10: 'over' } },
+        over: { type: 'final', entry: spawnChild('transition', { id: 'k', systemId: 'tally' }) },
+      }`,
+    main: `
+      entry: ${spawnRef('child')},
+      on: { a: { actions: spawnChild('transition', { id: 'other', systemId: 'tally' }) } }`,
+    script: `{ wait: 10 }, ${A}`,
   },
   'reused-child-id': {
     mode: 'restored',

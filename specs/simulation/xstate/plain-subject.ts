@@ -1,23 +1,43 @@
 /** Runs a program under XState's `createActor`, which gives the right answer. */
-import { createActor, type AnyActor, type AnyStateMachine, type EventObject } from 'xstate';
+import { createActor, type AnyActor, type AnyMachineSnapshot, type EventObject } from 'xstate';
 import { VirtualClock } from '../../support/virtual-clock.ts';
+import { plainBindings } from './bindings.ts';
+import { evaluate, type LoadedProgram } from './library.ts';
+import { MAIN_PATH, PEER_PATH } from './peer.ts';
+import { START_TIMEOUT_MS, isReady } from './readiness.ts';
 import { show, showError } from './show.ts';
 import type { Subject } from './subject.ts';
+import { passTime, rest } from './waiting.ts';
+import type { World } from './world.ts';
 
 /** A program that needs more is taken to be endless, and is not compared. */
 const MICROSTEPS_MAX = 400;
+
+/** What the manual promises beyond XState, and XState must therefore imitate. */
+export interface Expectations {
+  /** A stored actor continues as if the event had never come. Any other starts from scratch. */
+  readonly afterCrash?: 'continues' | 'restarts';
+  /** The start fails unless the top machine becomes ready in time. */
+  readonly awaitsReady?: boolean;
+}
 
 export class PlainSubject implements Subject {
   readonly clock = new VirtualClock();
   readonly emitted: string[] = [];
   readonly warnings = [];
   failure: string | undefined;
-  readonly #logic: AnyStateMachine;
-  #actor: AnyActor | undefined;
+  hasBeenReady = false;
+  readonly replies: string[] = [];
+  readonly program: LoadedProgram;
+  readonly actors = new Map<string, AnyActor>();
+  readonly #world: World;
+  readonly #expectations: Expectations;
   #microsteps = 0;
 
-  constructor(logic: AnyStateMachine) {
-    this.#logic = logic;
+  constructor(text: string, world: World, expectations: Expectations) {
+    this.#world = world;
+    this.#expectations = expectations;
+    this.program = evaluate(text, world, plainBindings(this));
   }
 
   get isEndless(): boolean {
@@ -25,27 +45,80 @@ export class PlainSubject implements Subject {
   }
 
   async start(): Promise<void> {
+    const { peer } = this.program;
+    if (peer) this.actors.set(PEER_PATH, createActor(peer, { id: 'b' }).start());
+    this.#startMain();
+
+    if (this.#expectations.awaitsReady)
+      this.clock.setTimeout(() => this.#failUnlessReady(), START_TIMEOUT_MS);
+  }
+
+  send(event: EventObject): void {
+    this.#main.send(event);
+  }
+
+  ask(event: EventObject): void {
+    this.send({ ...event, replyTo: 'script' });
+  }
+
+  /** Only the first reply to a request counts. */
+  onReply(answer: object): void {
+    if (this.replies.length === 0) this.replies.push(show(answer));
+  }
+
+  async read(path: string) {
+    return this.actors.get(path)?.getSnapshot();
+  }
+
+  async crash(): Promise<void> {
+    if (this.#expectations.afterCrash !== 'restarts' || !this.#handles('crash')) return;
+    this.#main.stop();
+    this.#startMain();
+    await passTime(this, this.#world, 0);
+  }
+
+  async stop(): Promise<void> {
+    if (this.#handles('mesh.stop')) this.send({ type: 'mesh.stop' });
+    this.#main.stop();
+    await rest(this, this.#world);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const actor of this.actors.values()) actor.stop();
+  }
+
+  get #main(): AnyActor {
+    return this.actors.get(MAIN_PATH);
+  }
+
+  #handles(type: string): boolean {
+    return this.program.main.events.includes(type);
+  }
+
+  #failUnlessReady(): void {
+    if (this.#expectations.awaitsReady && !this.hasBeenReady) this.failure ??= 'never ready';
+  }
+
+  #onSnapshot(snapshot: AnyMachineSnapshot): void {
+    if (snapshot.status === 'done') this.#failUnlessReady();
+    else this.hasBeenReady ||= isReady(snapshot);
+  }
+
+  #startMain(): void {
     const inspect = ({ type }) => {
       if (type !== '@xstate.microstep') return;
       this.#microsteps++;
       if (this.isEndless) throw new Error('The program does not end.');
     };
+    const options = { id: 'a', clock: this.clock, inspect, logger() {} };
+    const main = createActor(this.program.main, options);
+    this.actors.set(MAIN_PATH, main);
 
-    this.#actor = createActor(this.#logic, { id: 'a', clock: this.clock, inspect, logger() {} });
-    this.#actor.subscribe({ error: (error) => (this.failure ??= showError(error)) });
-    this.#actor.on('*', (event) => this.emitted.push(show(event)));
-    this.#actor.start();
-  }
-
-  send(event: EventObject): void {
-    this.#actor.send(event);
-  }
-
-  async read() {
-    return this.#actor.getSnapshot();
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#actor?.stop();
+    main.subscribe({
+      next: (snapshot) => this.#onSnapshot(snapshot),
+      error: (error) => (this.failure ??= showError(error)),
+    });
+    main.on('*', (event) => this.emitted.push(show(event)));
+    main.start();
   }
 }

@@ -8,7 +8,7 @@ export const withoutIds = (text: string): string => text.replace(/x:\d+/g, 'x:N'
 const isRef = (value): boolean =>
   typeof value.send === 'function' && typeof value.getSnapshot === 'function';
 
-/** A property that is `undefined` counts as absent, and the order of keys does not count. */
+/** Properties that are `undefined`, the address in a request and the order of keys do not count. */
 export function show(value, depth = 0): string {
   if (typeof value === 'string') return `'${withoutIds(value)}'`;
   if (typeof value === 'function') return 'function';
@@ -30,7 +30,7 @@ export function show(value, depth = 0): string {
 
   const className = value.constructor?.name ?? 'Object';
   const fields = Object.keys(value)
-    .filter((key) => value[key] !== undefined)
+    .filter((key) => value[key] !== undefined && key !== 'replyTo')
     .sort()
     .map((key) => `${key}: ${inner(value[key])}`);
   return `${className === 'Object' ? '' : className}{${fields.join(', ')}}`;
@@ -43,3 +43,7 @@ export function showError(error): string {
     chain.push(cause.code ? `${cause.code}: ${cause.message}` : (cause.message ?? show(cause)));
   return withoutIds(chain.join(' <- '));
 }
+
+/** Whether the text of an error says that a value cannot be stored. */
+export const isRefusal = (error: string): boolean =>
+  /UNSERIALISABLE|LETTER_INVALID|plain data/.test(error);

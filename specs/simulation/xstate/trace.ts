@@ -1,11 +1,14 @@
 /** Plays the script of a program, and records what a user can observe after each step. */
-import { settle } from '../../support/virtual-clock.ts';
 import { stateFacts, takeWorldFacts, type Facts } from './facts.ts';
-import { evaluate, type Step } from './library.ts';
-import type { Mode } from './modes.ts';
-import { PlainSubject } from './plain-subject.ts';
+import type { Step } from './library.ts';
+import { isStored, type Mode } from './modes.ts';
+import { MAIN_PATH, PEER_PATH } from './peer.ts';
+import { PlainSubject, type Expectations } from './plain-subject.ts';
+import { START_TIMEOUT_MS } from './readiness.ts';
+import { show } from './show.ts';
 import type { Subject } from './subject.ts';
 import { TreeSubject } from './tree-subject.ts';
+import { passTime } from './waiting.ts';
 import { World } from './world.ts';
 
 export interface Observation {
@@ -14,19 +17,28 @@ export interface Observation {
   readonly failure?: string | undefined;
   /** The warnings so far. */
   readonly warnings: readonly string[];
+  /** Whether the process may have been killed during the step. */
+  readonly mayLoseEffects?: boolean;
 }
 
 export type Trace = readonly Observation[];
 
-interface PlayOptions {
+export interface PlayOptions extends Expectations {
   /** The events of a burst arrive one by one. */
   readonly isSpaced?: boolean;
+  readonly skipsStop?: boolean;
 }
 
 /** A keyed actor starts with its first event. No machine handles this one. */
 const FIRST_STEP: Step = { send: [{ type: 'hello' }] };
-/** Limits a wait during which timers without a delay keep setting each other. */
-const TIMERS_PER_STEP_MAX = 1000;
+
+/** The options with which both XState and the tree play a script for this mode. */
+export const playOptionsOf = (mode: Mode): PlayOptions => ({
+  awaitsReady: mode.awaitsReady,
+  afterCrash: mode.crashes && (isStored(mode) ? 'continues' : 'restarts'),
+  // A keyed actor never gets `mesh.stop`, and neither does an actor that is still starting.
+  skipsStop: mode.kind === 'keyed' || mode.awaitsReady,
+});
 
 class Player {
   readonly #subject: Subject;
@@ -40,22 +52,34 @@ class Player {
   }
 
   /** Ends early if the top machine finishes or fails. */
-  async play(script: readonly Step[]): Promise<Trace> {
+  async play(): Promise<Trace> {
     const trace: Observation[] = [];
     await this.#subject.start();
     await this.#wait(0);
 
-    for (const [stepNumber, step] of [FIRST_STEP, ...script].entries()) {
+    for (const [stepNumber, step] of this.#steps().entries()) {
+      if (step.stop) return [...trace, await this.#stop()];
+
       if (this.#subject.failure === undefined) await this.#take(step);
       if (await this.#isActive()) await this.#subject.afterStep?.(stepNumber);
 
-      trace.push(await this.#observe(stepNumber));
+      trace.push(await this.#observe(step));
       if (!(await this.#isActive())) break;
     }
     return trace;
   }
 
-  async #take({ send = [], work, pick = 0, wait = 0 }: Step): Promise<void> {
+  #steps(): Step[] {
+    const { skipsStop, awaitsReady } = this.#options;
+    const script = this.#subject.program.script.filter(({ stop }) => !(stop && skipsStop));
+    return [FIRST_STEP, ...script, ...(awaitsReady ? [{ wait: START_TIMEOUT_MS }] : [])];
+  }
+
+  async #take({ send = [], ask, work, pick = 0, wait = 0, crash, kill }: Step): Promise<void> {
+    if (kill) this.#subject.killAt?.(kill);
+    if (crash) await this.#crash();
+    if (ask) this.#subject.ask(ask);
+
     for (const event of send) {
       this.#subject.send(event);
       if (this.#options.isSpaced) await this.#wait(0);
@@ -69,73 +93,78 @@ class Player {
     await this.#wait(wait);
   }
 
-  /** Fires the timers of the next `ms` milliseconds, and lets the program come to rest after each. */
-  async #wait(ms: number): Promise<void> {
-    const endMs = this.#subject.clock.now() + ms;
-    let isOver = false;
+  /** A stored actor runs no effect of a step that throws. In any other, some have already run. */
+  async #crash(): Promise<void> {
+    const { afterCrash } = this.#options;
+    if (afterCrash === 'continues') await this.#subject.crash();
+    if (afterCrash !== 'restarts') return;
 
-    for (let timers = 0; !isOver && timers < TIMERS_PER_STEP_MAX; timers++) {
-      await this.#rest();
-
-      // Set last, this timer fires after all others that are due by then.
-      const { clock } = this.#subject;
-      const end = clock.setTimeout(() => (isOver = true), endMs - clock.now());
-      await clock.step(0);
-      clock.clearTimeout(end);
-    }
+    await this.#world.withoutEffects(() => this.#subject.crash());
+    this.#subject.emitted.length = 0;
   }
 
-  /** A chain of commits takes several turns of the event loop. */
-  async #rest(): Promise<void> {
-    let activity: number;
-    do {
-      activity = this.#world.activity;
-      await settle();
-    } while (this.#world.activity !== activity);
+  async #stop(): Promise<Observation> {
+    await this.#subject.stop();
+    const { failure, warnings } = this.#subject;
+    return { facts: takeWorldFacts(this.#world), failure, warnings: [...warnings] };
+  }
+
+  #wait(ms: number): Promise<void> {
+    return passTime(this.#subject, this.#world, ms);
   }
 
   async #isActive(): Promise<boolean> {
-    return this.#subject.failure === undefined && (await this.#subject.read())?.status === 'active';
+    if (this.#subject.failure !== undefined) return false;
+    return (await this.#subject.read(MAIN_PATH))?.status === 'active';
   }
 
-  async #observe(stepNumber: number): Promise<Observation> {
-    const { failure, emitted } = this.#subject;
+  async #observe(step: Step): Promise<Observation> {
+    const { failure, emitted, replies, program, hasBeenReady } = this.#subject;
     const warnings = [...this.#subject.warnings];
     if (failure !== undefined) return { facts: {}, failure, warnings };
 
-    const snapshot = await this.#subject.read();
-    const facts = { ...(snapshot && stateFacts(snapshot, 'main')), ...takeWorldFacts(this.#world) };
+    const main = await this.#subject.read(MAIN_PATH);
+    const peer = program.peer && (await this.#subject.read(PEER_PATH));
+    const facts = {
+      ...(main && stateFacts(main, 'main')),
+      ...takeWorldFacts(this.#world),
+      requests: show(peer?.context.requests),
+      reply: replies.splice(0).join('; '),
+      emitted: emitted.splice(0).join('; '),
+      ...(this.#options.awaitsReady && { ready: String(hasBeenReady) }),
+    };
 
     // As documented, a listener misses what is emitted during the start.
-    const events = emitted.splice(0);
-    if (stepNumber > 0) facts['emitted'] = events.join('; ');
+    if (step === FIRST_STEP) facts.emitted = '';
 
-    return { facts, warnings };
+    return { facts, warnings, mayLoseEffects: step.kill !== undefined };
+  }
+}
+
+function loadInXState(text: string, world: World, options: PlayOptions): PlainSubject | undefined {
+  try {
+    return new PlainSubject(text, world, options);
+  } catch {
+    // The shrinker has removed a state that is still a target.
+    return undefined;
   }
 }
 
 /** Returns undefined if XState rejects the program, or if the program does not end. */
 export async function traceInXState(
   text: string,
-  options: PlayOptions = {},
+  options: PlayOptions,
   world = new World(),
 ): Promise<Trace | undefined> {
-  let program: ReturnType<typeof evaluate>;
-  try {
-    program = evaluate(text, world);
-  } catch {
-    // The shrinker has removed a state that is still a target.
-    return undefined;
-  }
+  await using subject = loadInXState(text, world, options);
+  if (!subject) return undefined;
 
-  await using subject = new PlainSubject(program.main);
-  const trace = await new Player(subject, world, options).play(program.script);
+  const trace = await new Player(subject, world, options).play();
   return subject.isEndless ? undefined : trace;
 }
 
 export async function traceInTree(text: string, mode: Mode): Promise<Trace> {
   const world = new World();
-  const { main, script } = evaluate(text, world);
-  await using subject = new TreeSubject(main, world, mode);
-  return await new Player(subject, world, {}).play(script);
+  await using subject = new TreeSubject(text, world, mode);
+  return await new Player(subject, world, playOptionsOf(mode)).play();
 }

@@ -7,6 +7,7 @@ import {
   fromTransition,
   waitFor,
 } from 'xstate';
+import { CALLS, TREE_BINDINGS, type Bindings } from './bindings.ts';
 import { show } from './show.ts';
 import { World } from './world.ts';
 
@@ -57,6 +58,18 @@ function promises(world: World) {
       );
     }),
   };
+}
+
+/** Promises that the tree retries. */
+function calls(world: World, { retried }: Bindings) {
+  const retriedUntil = (name: keyof typeof CALLS, firstSuccess: number) =>
+    retried(name, (input, attempt) => {
+      world.record(input?.me, `attempt ${attempt}`);
+      if (attempt < firstSuccess) throw new Error(`attempt ${attempt} failed`);
+      return input?.data;
+    });
+
+  return { call: retriedUntil('call', 3), callFails: retriedUntil('callFails', Infinity) };
 }
 
 function callbacks(world: World) {
@@ -113,12 +126,14 @@ function observables(world: World) {
 
 const countCommands = (state, { type }) => (type.length === 1 ? { total: state.total + 1 } : state);
 
-export const workIn = (world: World) => ({
+export const workIn = (world: World, bindings: Bindings) => ({
   ...promises(world),
+  ...calls(world, bindings),
   ...callbacks(world),
   ...observables(world),
   transition: fromTransition(countCommands, () => ({ total: 0 })),
 });
 
 /** Each kind of work is a feature of the grammar. */
-export const WORK_KINDS = Object.keys(workIn(new World()));
+export const WORK_KINDS = Object.keys(workIn(new World(), TREE_BINDINGS));
+export const CALL_KINDS = Object.keys(CALLS);

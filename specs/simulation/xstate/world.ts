@@ -13,7 +13,7 @@ export interface Job extends JobControls {
 
 export class World {
   /** The effects since the last step of the script, by the name of their actor. */
-  readonly effects = new Map<string, string[]>();
+  effects = new Map<string, string[]>();
   readonly running = new Set<Job>();
   /** The features whose actions have run. */
   readonly reached = new Set<string>();
@@ -28,6 +28,14 @@ export class World {
     const name = withoutIds(String(actor));
     this.effects.set(name, [...(this.effects.get(name) ?? []), withoutIds(effect)]);
     this.activity++;
+  }
+
+  /** Forgets the effects of `action`. */
+  async withoutEffects(action: () => Promise<void>): Promise<void> {
+    const earlier = this.effects;
+    this.effects = new Map();
+    await action();
+    this.effects = earlier;
   }
 
   /** Lists a promise, callback or observable as running. Returns the function that cancels it. */

@@ -9,10 +9,11 @@ import {
   delayOptions,
   event,
   message,
+  optionalDelay,
   sentEvent,
 } from './events.ts';
 import type { Scope } from './scope.ts';
-import { array, code, type Optional, type Source } from './source.ts';
+import { array, code, object, type Optional, type Source } from './source.ts';
 import { value } from './values.ts';
 
 /** A maker returns false if its action does not fit the scope. */
@@ -206,11 +207,30 @@ const ACTIONS: Makers = {
     ),
 };
 
+function requestToPeer({ dice, isChild }: Scope): Source {
+  // A response to a child would change the order of its snapshots, so only the top machine gets them.
+  const fields = object(
+    [!isChild && dice.chance(0.5) && 'from: self', dice.chance(0.3) && code`data: ${value(dice)}`],
+    [`type: 'request', sender: context.me, site: ${dice.unique()}`],
+  );
+  return code`sendTo(peer, ({ context, self }) => (${fields})${optionalDelay(dice)})`;
+}
+
+const REPLY =
+  "reply(({ context, event }) => ({ type: 'replied', by: context.me, n: context.n, data: event.data }))";
+
+/** One in five only leaves a note in the trace. */
+function action(scope: Scope): Source {
+  const { dice, canForward } = scope;
+  return (
+    (canForward && dice.maybe('ask', 0.25, () => REPLY)) ||
+    dice.maybe('peer', 0.15, () => requestToPeer(scope)) ||
+    (dice.chance(0.8) && dice.oneOf(ACTIONS, scope)) ||
+    `note('${dice.unique()}')`
+  );
+}
+
 export const REF_SEND_FEATURES = Object.keys(REF_SENDS);
 
-/** Returns up to `max` actions. One in five only leaves a note in the trace. */
-export function actions(scope: Scope, max: number): Source[] {
-  const { dice } = scope;
-  const note = () => `note('${dice.unique()}')`;
-  return dice.some(0, max, () => (dice.chance(0.8) && dice.oneOf(ACTIONS, scope)) || note());
-}
+export const actions = (scope: Scope, max: number): Source[] =>
+  scope.dice.some(0, max, () => action(scope));

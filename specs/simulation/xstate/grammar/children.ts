@@ -1,5 +1,5 @@
 /** The ways to start a child: `invoke`, `spawn` and `spawnChild`. */
-import { WORK_KINDS } from '../work.ts';
+import { CALL_KINDS, WORK_KINDS } from '../work.ts';
 import type { Dice } from './dice.ts';
 import type { Scope } from './scope.ts';
 import { code, object, orSimply, use, type Optional, type Source } from './source.ts';
@@ -24,7 +24,9 @@ export function pickLogic({ dice, childMachine }: Scope, inlineFeature: string):
   if (!kind) return undefined;
 
   const name = `'${machine ?? kind}'`;
-  const inline = dice.maybe(inlineFeature, 0.4, () => machine ?? `work.${kind}`);
+  // The option `calls` finds a promise by its name.
+  const mayBeInline = !CALL_KINDS.includes(kind);
+  const inline = mayBeInline && dice.maybe(inlineFeature, 0.4, () => machine ?? `work.${kind}`);
   return { kind, src: use(kind, inline ? orSimply(inline, name) : name) };
 }
 

@@ -37,7 +37,11 @@ const RARE = new Set([
   'throwInAction',
   'throwInAssign',
   'throwInGuard',
+  'undefinedInArray',
 ]);
+
+/** Only the modes that ask for these get them. */
+const ON_REQUEST = new Set(['crash', 'kill']);
 
 export class Dice {
   /** Every feature that the grammar has asked about, and whether this program may use it. */
@@ -100,6 +104,7 @@ export class Dice {
   }
 
   #shareOf(feature: string): number {
+    if (ON_REQUEST.has(feature)) return 0;
     if (COMMON.has(feature)) return COMMON_SHARE;
     return RARE.has(feature) ? this.#usualShare / 5 : this.#usualShare;
   }

@@ -41,8 +41,11 @@ export function delayOptions(dice: Dice): Source {
   return object([id], [code`delay: ${computed || delayMs(dice)}`]);
 }
 
-/** The last arguments of a `sendTo` or `sendParent`: an event, and sometimes a delay. */
-export function message(dice: Dice, types: readonly string[]): Source {
+/** The last argument of a `sendTo` or `sendParent`, with its comma, or nothing. */
+export function optionalDelay(dice: Dice): Source {
   const options = dice.maybe('delayedSend', 0.35, () => code`, ${delayOptions(dice)}`);
-  return code`${sentEvent(dice, types)}${options ? orSimply(options, '') : ''}`;
+  return options ? orSimply(options, '') : '';
 }
+
+export const message = (dice: Dice, types: readonly string[]): Source =>
+  code`${sentEvent(dice, types)}${optionalDelay(dice)}`;

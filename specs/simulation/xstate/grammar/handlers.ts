@@ -3,7 +3,7 @@ import { actions } from './actions.ts';
 import { CHILD_IDS } from './children.ts';
 import { FROM_OUTSIDE, TO_CHILD, TO_PARENT, TO_SELF, delayMs } from './events.ts';
 import type { Scope } from './scope.ts';
-import { actionList, code, object, type Optional, type Source } from './source.ts';
+import { actionList, code, object, use, type Optional, type Source } from './source.ts';
 import { limitedTransition, seen, transition } from './transitions.ts';
 
 /** The events that an actor's own machines, promises and callbacks send. */
@@ -26,6 +26,7 @@ export function rootHandlers(scope: Scope): Optional[] {
         : logOnly(scope, type),
     ),
     ...wildcards(scope),
+    ...(scope.isChild ? [] : topHandlers(scope)),
     // These are ordinary events, unlike `mesh.stop` and `mesh.resume`.
     dice.maybe(
       'stopAndResume',
@@ -37,6 +38,24 @@ export function rootHandlers(scope: Scope): Optional[] {
       0.7,
       () => code`'${childExit}': ${limitedTransition(scope, { moves: 0.2 })}`,
     ),
+  ];
+}
+
+/** The events that only the top machine gets. */
+function topHandlers(scope: Scope): Optional[] {
+  const { dice, targets, stopTarget } = scope;
+  const someActions = () => actionList([seen(scope), ...actions(scope, 3)]);
+
+  const crash = () => {
+    const target = dice.chance(0.5) && `target: '#${dice.pick(targets)}'`;
+    return code`crash: ${object([target], [code`actions: [...${someActions()}, fail]`])}`;
+  };
+  const stop = () => code`'mesh.stop': { target: '#${stopTarget}', actions: ${someActions()} }`;
+
+  return [
+    dice.has('peer') && 'response: { actions: keepResponse }',
+    dice.maybe('crash', 1, crash),
+    stopTarget && use('meshStop', stop()),
   ];
 }
 

@@ -21,13 +21,14 @@ import { value } from './values.ts';
 export const ACTORS_PLACEHOLDER = 'ACTORS';
 
 const DEPTH_MAX = 2;
+const STOPPED = 'stopped';
 const PROVIDED =
   '.provide({ delays: { short: 40 }, actions: { increment: assign({ n: ({ context }) => context.n + 3 }) } })';
 
 interface Outline {
   readonly id: string;
   readonly type: 'atomic' | 'compound' | 'parallel' | 'final' | 'history';
-  readonly states: readonly Outline[];
+  readonly states: Outline[];
 }
 
 function pickType(dice: Dice, depth: number): Outline['type'] {
@@ -154,7 +155,14 @@ export function machine(dice: Dice, name: string, childMachine?: string): Source
   const isChild = name !== 'main';
   const type = dice.has('parallel') && dice.chance(0.15) ? 'parallel' : 'compound';
   const chart = outline(dice, name[0], isChild ? 1 : 0, type);
-  const scope = { dice, isChild, childMachine, invoked: [], targets: idsIn(chart) };
+  const targets = idsIn(chart);
+
+  // A message that is sent during a shutdown may or may not arrive, so such a program has no peer.
+  const stops = !isChild && type === 'compound' && dice.has('meshStop') && !dice.has('peer');
+  if (stops) chart.states.push({ id: STOPPED, type: 'final', states: [] });
+
+  const stopTarget = stops ? STOPPED : undefined;
+  const scope = { dice, isChild, childMachine, invoked: [], targets, stopTarget };
 
   const fixed = [`id: '${name}'`, initialContext(scope)];
   const config = object(stateFields(chart, scope, { isRoot: true }), fixed);

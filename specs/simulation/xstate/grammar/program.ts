@@ -2,7 +2,7 @@
 import { Dice, type FeatureOptions } from './dice.ts';
 import { FROM_OUTSIDE, event } from './events.ts';
 import { ACTORS_PLACEHOLDER, machine } from './machines.ts';
-import { array, code, featuresIn, print, type List, type Source } from './source.ts';
+import { array, code, featuresIn, object, print, type List, type Source } from './source.ts';
 
 interface Machine {
   readonly name: string;
@@ -16,19 +16,31 @@ export interface Program {
 }
 
 function step(dice: Dice): Source {
-  if (dice.chance(0.2)) return `{ wait: ${dice.pick([10, 15, 30, 60, 200])} }`;
+  const outside = () => event(dice, FROM_OUTSIDE);
+  const mayBeKilled = (field: Source) =>
+    object(
+      [dice.maybe('kill', 0.8, () => `kill: ${dice.pick([1, 2, 2, 3, 4, 4, 5, 6])}`)],
+      [field],
+    );
+
+  if (dice.chance(0.2)) return mayBeKilled(`wait: ${dice.pick([10, 15, 30, 60, 200])}`);
   if (dice.chance(0.2))
     return `{ work: '${dice.pick(['tick', 'finish', 'finish'])}', pick: ${dice.pick([0, 1, 2])} }`;
 
-  const outside = () => event(dice, FROM_OUTSIDE);
-  const burst = dice.maybe('burst', 0.35, () => code`{ send: ${array(dice.some(2, 3, outside))} }`);
-  return burst ?? code`{ send: [${outside()}] }`;
+  return (
+    dice.maybe('crash', 0.3, () => '{ crash: true }') ??
+    dice.maybe('ask', 0.5, () => code`{ ask: ${outside()} }`) ??
+    dice.maybe('burst', 0.35, () => code`{ send: ${array(dice.some(2, 3, outside))} }`) ??
+    mayBeKilled(code`send: [${outside()}]`)
+  );
 }
 
 function programOf(dice: Dice): Program {
   const names = dice.chance(0.35) ? ['leaf', 'child', 'main'] : ['child', 'main'];
   const machines = names.map((name, at) => ({ name, node: machine(dice, name, names[at - 1]) }));
-  return { machines, script: array(dice.some(6, 12, () => step(dice))) };
+
+  const steps = dice.some(6, 12, () => step(dice));
+  return { machines, script: array([...steps, dice.has('meshStop') && '{ stop: true }']) };
 }
 
 export const generate = (seed: number, options: FeatureOptions = {}): Program =>

@@ -6,7 +6,8 @@ import { orSimply, type Source } from './source.ts';
 const JSON_VALUES = ['1', "'text'", 'null', '{ a: [1, 2] }'];
 
 const UNUSUAL_VALUES = {
-  undefined: ['undefined', '{ a: undefined }', '[1, undefined]'],
+  undefined: ['undefined', '{ a: undefined }'],
+  undefinedInArray: ['[1, undefined]'],
   oddNumber: ['NaN', 'Infinity', '-0'],
   date: ['new Date(5)', '{ at: new Date(7) }'],
   invalidDate: ['new Date(NaN)'],
@@ -19,6 +20,14 @@ const UNUSUAL_VALUES = {
   bareObject: ["Object.groupBy([1, 2], (n) => 'n' + n)", 'Object.freeze({ a: 1 })'],
   lookalike: LOOKALIKES.map((data) => JSON.stringify(data)),
 };
+
+export const UNSTORABLE_VALUES = [
+  'function',
+  'instance',
+  'invalidDate',
+  'oddNumber',
+  'undefinedInArray',
+];
 
 export function value(dice: Dice): Source {
   const makers = Object.entries(UNUSUAL_VALUES).map(([feature, texts]) => [

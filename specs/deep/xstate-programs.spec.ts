@@ -1,0 +1,61 @@
+/** Generated programs behave in a tree as under XState. `specs/simulation/xstate/README.md` explains how they are compared. */
+import { describe, expect, it } from 'vitest';
+import { checkSeed, findingText } from '../simulation/xstate/check.ts';
+import { familyDifferences } from '../simulation/xstate/families.ts';
+import { allFeatures } from '../simulation/xstate/grammar/program.ts';
+import { LOCAL_MODES, type ModeName } from '../simulation/xstate/modes.ts';
+import { usePostgres } from '../simulation/xstate/postgres-storage.ts';
+import { reachedInSeed } from '../simulation/xstate/reach.ts';
+import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
+
+const seedsFrom = (first: number, count: number): number[] =>
+  Array.from({ length: count }, (_, at) => first + at);
+
+/** The quick specs have the seeds below this one. */
+const FIRST_SEED = 6;
+const USUAL_SEEDS = seedsFrom(FIRST_SEED, 21);
+/** Those of the usual seeds that may differ from XState in some mode. */
+const DIFFERING_SEEDS = new Set([10, 12, 14, 15, 16, 20, 22]);
+/** The search for a feature gives up after this many seeds. */
+const REACH_SEEDS_MAX = 1000;
+
+async function expectKnownCauses(seed: number, modes: readonly ModeName[]): Promise<void> {
+  const { findings } = await checkSeed(seed, modes);
+  const mustBeEqual = USUAL_SEEDS.includes(seed) && !DIFFERING_SEEDS.has(seed);
+  const unexpected = findings.filter(({ cause }) => mustBeEqual || !cause);
+  expect(unexpected.map(findingText)).toEqual([]);
+}
+
+describe('a generated program', () => {
+  it.each(seedsFrom(FIRST_SEED, repetitions(USUAL_SEEDS.length, 300)))(
+    'differs from XState only by a known cause: seed %i',
+    (seed) => expectKnownCauses(seed, LOCAL_MODES),
+  );
+
+  it('differs from XState only by a known cause in PostgreSQL', needs('postgres'), async () => {
+    await using _ = await usePostgres();
+    for (const seed of seedsFrom(FIRST_SEED, repetitions(8, 60)))
+      await expectKnownCauses(seed, ['postgres']);
+  });
+
+  it.each(seedsFrom(FIRST_SEED, repetitions(30, 500)))(
+    'with a family of machines equals XState: seed %i',
+    async (seed) => {
+      const modes = ['supervised', 'durable', 'restored', 'keyed', 'sleeping'] as const;
+      expect(await familyDifferences(seed, modes)).toEqual([]);
+    },
+  );
+});
+
+describe('the grammar', () => {
+  it('reaches each of its features', async () => {
+    let missing = new Set(allFeatures());
+    for (let seed = 1; missing.size > 0 && seed <= REACH_SEEDS_MAX; seed++) {
+      // Enabling what is still missing saves hundreds of seeds.
+      const reached = await reachedInSeed(seed, ['durable'], { with: [...missing] });
+      missing = missing.difference(reached);
+    }
+    expect([...missing]).toEqual([]);
+  });
+});
