@@ -90,7 +90,7 @@ function actionsIn(world: World) {
     if (++world.transitions > TRANSITIONS_MAX) throw new Error('The program does not end.');
 
     const { type, data, output, error, snapshot, from } = event;
-    const line = `${label} ${type} ${show({ data, output, error, snapshot, from })}`;
+    const line = `${label} ${type} at ${world.elapsedMs()} ${show({ data, output, error, snapshot, from })}`;
     return [...context.log, withoutIds(line)];
   };
 
@@ -101,7 +101,7 @@ function actionsIn(world: World) {
       (label: string) =>
       ({ context, event }) =>
         world.record(context.me, `note ${label} on ${event.type}, n=${context.n}`),
-    /** Appends the event to the context's log. */
+    /** Appends the event and its time to the context's log. */
     seen: (label: string) => xstate.assign({ log: (args) => logEvent(label, args) }),
     reached: (features: readonly string[]) => () => {
       for (const feature of features) world.reached.add(feature);

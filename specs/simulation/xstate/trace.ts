@@ -53,6 +53,9 @@ class Player {
 
   /** Ends early if the top machine finishes or fails. */
   async play(): Promise<Trace> {
+    const startMs = this.#subject.clock.now();
+    this.#world.elapsedMs = () => this.#subject.clock.now() - startMs;
+
     const trace: Observation[] = [];
     await this.#subject.start();
     await this.#wait(0);

@@ -21,6 +21,8 @@ export class World {
   isRestarting = false;
   /** The transitions that the machines have logged. */
   transitions = 0;
+  /** Returns the virtual time since the start of the run. */
+  elapsedMs = (): number => 0;
   /** Grows for as long as the program does something. */
   activity = 0;
 
