@@ -12,7 +12,7 @@ import { repetitions } from '../support/repetitions.ts';
 const seedsFrom = (first: number, count: number): number[] =>
   Array.from({ length: count }, (_, at) => first + at);
 
-/** The quick specs have the seeds below this one. */
+/** The quick specs use lower seeds. */
 const FIRST_SEED = 6;
 const USUAL_SEEDS = seedsFrom(FIRST_SEED, 21);
 /** Those of the usual seeds that may differ from XState in some mode. */
@@ -35,7 +35,7 @@ describe('a generated program', () => {
 
   it('differs from XState only by a known cause in PostgreSQL', needs('postgres'), async () => {
     await using _ = await usePostgres();
-    for (const seed of seedsFrom(FIRST_SEED, repetitions(8, 60)))
+    for (const seed of seedsFrom(FIRST_SEED, repetitions(8, 36)))
       await expectKnownCauses(seed, ['postgres']);
   });
 

@@ -26,6 +26,7 @@ const MESSAGES: Readonly<Record<string, readonly [RegExp, (mode: Mode) => boolea
   'last-step-is-not-stored': [/its result is not stored/, isStored],
   'bigint-in-chart': [/serialize a BigInt/, isStored],
   'observable-snapshot-is-refused': [/snapshot\._subscription/, isStored],
+  'finish-fails-the-start': [/ENDED_BEFORE_READY/, restores],
   'frozen-part': [/freezes the items/, isStored],
 };
 

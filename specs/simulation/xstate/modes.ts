@@ -26,27 +26,38 @@ export interface Mode {
 
 const WITH_CRASHES = { crashes: true, features: { with: ['crash'] } };
 
+/** A kill may lose a custom action, so no such action may affect the state. */
+const LOST_IN_A_KILL = [
+  ...REF_SEND_FEATURES,
+  'mutateField',
+  'mutateInAction',
+  'throwInAction',
+  'refOn',
+  'refSubscribe',
+  'spawnAndSend',
+];
+
+/** A kill may interrupt or repeat the start of any work, so work may only act when the script says so. */
+const ACTS_BY_ITSELF = [
+  'call',
+  'callFails',
+  'callback',
+  'callbackGreets',
+  'callbackThrows',
+  'callbackWatchesRef',
+  'observableNow',
+  'promiseFailsNow',
+  'promiseNow',
+  'promiseWaitsForRef',
+  'snapshotsOfWork',
+];
+
 const WITH_KILLS = {
   isKilledInSteps: true,
   features: {
     with: ['kill'],
-    // A kill may lose a custom action and repeat the start of any work, so neither may affect the state.
-    without: [
-      ...REF_SEND_FEATURES,
-      ...[
-        'mutateField',
-        'mutateInAction',
-        'throwInAction',
-        'refOn',
-        'refSubscribe',
-        'spawnAndSend',
-      ],
-      ...['promiseNow', 'promiseFailsNow', 'promiseWaitsForRef', 'call', 'callFails'],
-      ...['callback', 'callbackGreets', 'callbackThrows', 'callbackWatchesRef', 'observableNow'],
-      ...['snapshotsOfWork', 'ask', 'burst'],
-      // A kill may also lose a message that is not plain data.
-      ...UNSTORABLE_VALUES,
-    ],
+    // A kill may also lose a message that is not plain data, and only single events are repeated.
+    without: [...LOST_IN_A_KILL, ...ACTS_BY_ITSELF, ...UNSTORABLE_VALUES, 'ask', 'burst'],
   },
 };
 

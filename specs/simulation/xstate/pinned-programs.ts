@@ -274,6 +274,17 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       on: { a: { actions: spawnChild('transition', { id: 'other', systemId: 'tally' }) } }`,
     script: `{ wait: 10 }, ${A}`,
   },
+  'finish-fails-the-start': {
+    mode: 'gatedRestored',
+    main: `
+      initial: 'm1',
+      states: {
+        m1: { on: { a: 'closing' } },
+        closing: { after: { 10: 'closed' } },
+        closed: { type: 'final' },
+      }`,
+    script: A,
+  },
   'reused-child-id': {
     mode: 'restored',
     main: `on: { a: { actions: ${spawnRef('callback')} } }`,
