@@ -76,6 +76,7 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'session-id-changes': ({ fact }) => fact.endsWith('isSameSession'),
     'system-id-clashes': ({ uses, actual }) =>
       uses('systemId') && /^error$|already exists/.test(actual),
+    'stopped-child-is-renamed': ({ actual }) => actual.includes('#displaced'),
     'getter-becomes-a-value': ({ uses }) => uses('getter'),
     'shared-object-is-copied': ({ uses }) => uses('alias'),
     'error-loses-class': ({ fact }) => fact.endsWith('isDeclined'),

@@ -36,11 +36,11 @@ const FAMILIES: FeatureOptions = {
   without: allFeatures().filter((feature) => ![...FEATURES, 'crash', 'kill'].includes(feature)),
 };
 
-/** The only known cause that these features can show. */
-const ACCEPTED_CAUSE = 'child-queue-waits';
+/** The only known causes that these features can show. Both need three levels of actors. */
+const ACCEPTED_CAUSES = new Set(['child-queue-waits', 'stopped-child-is-renamed']);
 
 /** Describes the other differences of a seed's family, whether or not their causes are known. */
 export async function familyDifferences(seed: number, modes: readonly ModeName[]) {
   const { findings } = await checkSeed(seed, modes, FAMILIES);
-  return findings.filter(({ cause }) => cause !== ACCEPTED_CAUSE).map(findingText);
+  return findings.filter(({ cause }) => !ACCEPTED_CAUSES.has(cause)).map(findingText);
 }

@@ -40,6 +40,7 @@ export const KNOWN_CAUSES: Readonly<Record<string, string>> = {
   'getter-becomes-a-value': 'A getter in the context is restored as the value that it had.',
   'error-loses-class': 'An error whose class is not listed in `resume.errors` is restored with a built-in class.',
   'stopped-child-has-no-state': 'A ref to a stopped child is restored without its state, and a kept snapshot of it without methods such as `matches`.',
+  'stopped-child-is-renamed': 'A child that a starting child machine spawns and stops at once can be restored with `#displaced` in its id.',
   'system-id-clashes': 'A restore registers the `systemId` of a finished child’s own child again, so the next use of that id fails.',
   'finish-fails-the-start': 'An actor that was ready, is restored in a later state and then finishes, fails the start of its tree.',
   'reused-child-id': 'A child whose id was given to a newer child keeps running only until a restore.',

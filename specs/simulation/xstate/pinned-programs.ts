@@ -8,8 +8,9 @@ interface PinnedProgram {
   readonly mode: ModeName;
   /** The fields of the top machine's config. */
   readonly main: string;
-  /** The fields of the machine that the actor name `child` stands for. */
+  /** The fields of the machine `child`, which `main` can start, and of `leaf`, which `child` can start. */
   readonly child?: string;
+  readonly leaf?: string;
   readonly script: string;
 }
 
@@ -261,6 +262,17 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       }`,
     script: `${A}, ${B}`,
   },
+  'stopped-child-is-renamed': {
+    mode: 'keyed',
+    leaf: `
+      entry: [
+        assign({ ref: ({ spawn }) => spawn('transition') }),
+        stopChild(({ context }) => context.ref),
+      ]`,
+    child: "invoke: { src: 'leaf' }",
+    main: "invoke: { src: 'child' }",
+    script: '',
+  },
   'system-id-clashes': {
     mode: 'restored',
     child: `
@@ -306,9 +318,10 @@ function declaration(name: string, actors: string, fields = ''): string {
   return `const ${name} = ${machines}.createMachine({ context: ({ input }) => start(input), ${fields} });`;
 }
 
-export const pinnedText = ({ main, child, script }: PinnedProgram): string =>
+export const pinnedText = ({ main, child, leaf, script }: PinnedProgram): string =>
   [
-    declaration('child', '...work', child),
+    declaration('leaf', '...work', leaf),
+    declaration('child', '...work, leaf', child),
     declaration('main', '...work, child', main),
     `const script = [${script}];`,
   ].join('\n');
