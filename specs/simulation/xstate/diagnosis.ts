@@ -24,7 +24,6 @@ const MESSAGES: Readonly<Record<string, readonly [RegExp, (mode: Mode) => boolea
   'reused-timer-id': [/two delayed events with the id/, restores],
   'ref-send-to-stopped-child': [/was not delivered, because that child has stopped/, isStored],
   'last-step-is-not-stored': [/its result is not stored/, isStored],
-  'bigint-in-chart': [/serialize a BigInt/, isStored],
   'observable-snapshot-is-refused': [/snapshot\._subscription/, isStored],
   'finish-fails-the-start': [/ENDED_BEFORE_READY/, restores],
   'frozen-part': [/freezes the items/, isStored],
@@ -36,9 +35,6 @@ const hasMore = ({ actual, expected }: Evidence, word: string): boolean =>
 
 const isShorter = (text: string, other: string): boolean =>
   text === ABSENT || (other !== ABSENT && text.length < other.length);
-
-const losesChildId = ({ actual }: Evidence) =>
-  /ref\(undefined\)|(actor|snapshot)\.undefined/.test(actual);
 
 const changesInPlace = ({ uses }: Evidence) => uses('mutateInAction', 'mutateField');
 
@@ -72,23 +68,14 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'change-in-place': changesInPlace,
   },
   restored: {
-    'child-id-is-lost': losesChildId,
     'session-id-changes': ({ fact }) => fact.endsWith('isSameSession'),
-    'system-id-clashes': ({ uses, actual }) =>
-      uses('systemId') && /^error$|already exists/.test(actual),
-    'stopped-child-is-renamed': ({ actual }) => actual.includes('#displaced'),
     'getter-becomes-a-value': ({ uses }) => uses('getter'),
     'shared-object-is-copied': ({ uses }) => uses('alias'),
     'error-loses-class': ({ fact }) => fact.endsWith('isDeclined'),
     'change-in-place': changesInPlace,
-    'delayed-event-repeats': (found) => found.uses('delayedSend') && hasMore(found, 'receives'),
-    'snapshot-event-repeats': ({ uses }) => uses('snapshotsOfWork'),
-    'finished-child-never-completes': ({ uses }) => uses('promiseWaitsForRef'),
     'listener-is-lost': ({ uses }) => uses('refSubscribe', 'refOn'),
     'stopped-child-has-no-state': ({ uses }) =>
       uses('peek', 'peekInAction', 'keepSnapshot') && uses('stopChild', 'respawn'),
-    'sleep-drops-queued-events': ({ mode, uses }) =>
-      Boolean(mode.sleeps) && uses(...REF_SEND_FEATURES),
   },
 };
 

@@ -21,27 +21,19 @@ export const KNOWN_CAUSES: Readonly<Record<string, string>> = {
   'ref-send-to-stopped-child': 'An event that a custom action sends to a child is lost if the same step stops that child.',
   'displaced-child-is-listed': 'A child whose id was given to a newer child stays in `children`, under another key.',
   'last-step-is-not-stored': 'An actor whose last step cannot be stored finishes without its result and its context.',
-  'bigint-in-chart': 'A tree with keyed actors does not start if a chart raises a constant event that contains a bigint.',
   'observable-snapshot-is-refused': 'A commit fails while an event with the snapshot of a running observable is queued.',
   'frozen-part': 'With `parts`, changing an item of a large collection in place throws.',
 
   // In keyed actors.
   'undefined-in-message': 'A stored message omits the properties that are `undefined`.',
-  'sleep-drops-queued-events': 'A keyed actor can sleep while an event from its own `ref.send` is still queued, and loses that event.',
 
   // After a restore or a sleep.
-  'child-id-is-lost': 'A restored child that was spawned without an id has the id `undefined`.',
   'session-id-changes': 'A restored machine has a new `sessionId`.',
-  'finished-child-never-completes': 'A restored ref to a finished child never tells its subscribers that the child has completed.',
-  'delayed-event-repeats': 'A delayed event that a callback has received is delivered again after a restore.',
-  'snapshot-event-repeats': 'A restored promise, callback or observable sends its parent another snapshot event.',
   'listener-is-lost': 'A restore loses the listeners that a machine has added to a child with `subscribe` or `on`.',
   'shared-object-is-copied': 'Two references to one object are restored as two objects.',
   'getter-becomes-a-value': 'A getter in the context is restored as the value that it had.',
   'error-loses-class': 'An error whose class is not listed in `resume.errors` is restored with a built-in class.',
   'stopped-child-has-no-state': 'A ref to a stopped child is restored without its state, and a kept snapshot of it without methods such as `matches`.',
-  'stopped-child-is-renamed': 'A child that a starting child machine spawns and stops at once can be restored with `#displaced` in its id.',
-  'system-id-clashes': 'A restore registers the `systemId` of a finished child’s own child again, so the next use of that id fails.',
   'finish-fails-the-start': 'An actor that was ready, is restored in a later state and then finishes, fails the start of its tree.',
   'reused-child-id': 'A child whose id was given to a newer child keeps running only until a restore.',
   'reused-timer-id': 'Of two delayed events with the same id, a restore drops the older one.',
