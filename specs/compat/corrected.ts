@@ -66,4 +66,13 @@ export const CORRECTED: readonly Correction[] = [
     reason:
       "Outside the project's folder, a short name changed the settings of the project's app, although 0.4.0 prepared a new app with the same command.",
   },
+  {
+    release: 'b6597f08',
+    file: 'specs/supervisor/durable/resume.spec.ts',
+    results: [
+      'resume: snapshot > after a process restart, a finished machine shows no result if the result is not serializable',
+    ],
+    reason:
+      'An output that could not be stored also deleted the state and context of the finished actor.',
+  },
 ];

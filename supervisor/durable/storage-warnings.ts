@@ -16,6 +16,8 @@ const SUBJECTS_MAX = 100;
 const PARTS_MAX = 12;
 
 export class StorageWarnings {
+  /** Set in a test tree, to warn also of the losses that are harmless in most programs. */
+  isStrict = false;
   readonly #logger: Logger | undefined;
   readonly #reusedIds: LimitedWarnings;
   readonly #subjects = new Set<string>();
@@ -50,7 +52,20 @@ export class StorageWarnings {
 
   /** The policy for the messages that the actor at `path` sends. */
   messagePolicyFor(path: string): LossPolicy {
-    return { ...this.policyFor(path), ignoresClasses: true };
+    return { ...this.eventPolicyFor(path), ignoresClasses: true };
+  }
+
+  /** The policy for the messages that are stored for the actor at `path`. */
+  eventPolicyFor(path: string, classes?: LossPolicy['classes']): LossPolicy {
+    const policy = this.policyFor(path, classes);
+    if (!this.isStrict) return policy;
+
+    const onOmitted = (key: string): void =>
+      this.once(
+        'omitted',
+        `A stored message of ${path} omits the property ${JSON.stringify(key)}, because it is \`undefined\`. To clear a field with a message, send \`null\`.`,
+      );
+    return { ...policy, onOmitted };
   }
 
   /** A record has one version, so a migration that waits for a child's version never runs. */

@@ -89,6 +89,7 @@ export async function startTestTree<const Spec extends TreeSpec>(
   const tree = hasKeyed(root)
     ? await (await import('../storage/keyed/keyed-tree.ts')).openKeyedTree(root, all)
     : new DurableTree(root, all, FEATURES);
+  DurableTree.warnStrictly(tree as DurableTree);
   tree.onReport((report) => reports.push(report));
   if (own) void tree.ended.then(() => own.journal.close());
   await tree.start();

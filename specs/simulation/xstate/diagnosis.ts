@@ -24,8 +24,6 @@ const MESSAGES: Readonly<Record<string, readonly [RegExp, (mode: Mode) => boolea
   'reused-timer-id': [/two delayed events with the id/, restores],
   'ref-send-to-stopped-child': [/was not delivered, because that child has stopped/, isStored],
   'last-step-is-not-stored': [/its result is not stored/, isStored],
-  'observable-snapshot-is-refused': [/snapshot\._subscription/, isStored],
-  'finish-fails-the-start': [/ENDED_BEFORE_READY/, restores],
   'frozen-part': [/freezes the items/, isStored],
 };
 

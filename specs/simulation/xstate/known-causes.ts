@@ -20,8 +20,7 @@ export const KNOWN_CAUSES: Readonly<Record<string, string>> = {
   'child-queue-waits': 'The events that a starting child machine gets from itself or its children wait, so other events overtake them.',
   'ref-send-to-stopped-child': 'An event that a custom action sends to a child is lost if the same step stops that child.',
   'displaced-child-is-listed': 'A child whose id was given to a newer child stays in `children`, under another key.',
-  'last-step-is-not-stored': 'An actor whose last step cannot be stored finishes without its result and its context.',
-  'observable-snapshot-is-refused': 'A commit fails while an event with the snapshot of a running observable is queued.',
+  'last-step-is-not-stored': 'An actor whose last step cannot be stored finishes without its output, or with the context from before that step.',
   'frozen-part': 'With `parts`, changing an item of a large collection in place throws.',
 
   // In keyed actors.
@@ -34,7 +33,6 @@ export const KNOWN_CAUSES: Readonly<Record<string, string>> = {
   'getter-becomes-a-value': 'A getter in the context is restored as the value that it had.',
   'error-loses-class': 'An error whose class is not listed in `resume.errors` is restored with a built-in class.',
   'stopped-child-has-no-state': 'A ref to a stopped child is restored without its state, and a kept snapshot of it without methods such as `matches`.',
-  'finish-fails-the-start': 'An actor that was ready, is restored in a later state and then finishes, fails the start of its tree.',
   'reused-child-id': 'A child whose id was given to a newer child keeps running only until a restore.',
   'reused-timer-id': 'Of two delayed events with the same id, a restore drops the older one.',
 };

@@ -93,7 +93,11 @@ describe('resume: snapshot', () => {
 
   it.each([
     ['its result', { sum: 7 }, { status: 'done', value: 'finished', output: { sum: 7 } }],
-    ['no result if the result is not serializable', () => 7, undefined],
+    [
+      'only its state if the result is not serializable',
+      () => 7,
+      { status: 'done', value: 'finished' },
+    ],
   ])('after a process restart, a finished machine shows %s', async (_, sum, shown) => {
     const ending = createMachine({
       id: 'ending',
@@ -109,9 +113,8 @@ describe('resume: snapshot', () => {
     await first.tree.stop();
     await using second = await SupervisedWorld.up(children, {}, { journal });
     expect(second.children()).toEqual(['a:stopped']);
-    if (shown) expect(second.tree.snapshotOf('root/a')).toMatchObject(shown);
-    else expect(second.tree.snapshotOf('root/a')).toBeUndefined();
-    await expect(toPromise(second.tree.actor('root/a'))).resolves.toEqual(shown?.output);
+    expect(second.tree.snapshotOf('root/a')).toMatchObject(shown);
+    await expect(toPromise(second.tree.actor('root/a'))).resolves.toEqual(shown.output);
   });
 
   it('shuts down the supervisor even if the process was killed just after the child finished', async () => {

@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { assign, enqueueActions } from 'xstate';
-import { ACTOR, machineOf, releases, wrapped } from '../../support/durable/family.ts';
+import { startTree } from '../../../runtime/actors.ts';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
+import { ACTOR, machineOf, releases, specOf, wrapped } from '../../support/durable/family.ts';
 
 describe.each([
   ['durable', []],
@@ -66,5 +68,30 @@ describe.each([
     await app.send(ACTOR, 't.open');
     await app.send(ACTOR, 't.close');
     expect((await contextIn(app)).socket).toBe('closed');
+  });
+});
+
+describe('a message for a keyed actor with a property that is undefined', () => {
+  const logic = machineOf({});
+  async function warningsOf(start, changes) {
+    const warnings: string[] = [];
+    const logger = ({ level, message }) => void (level === 'warn' && warnings.push(message));
+    const tree = await start(specOf('keyed', { a: logic }), logger);
+    for (const id of ['1', '2']) await tree.sendDurably(ACTOR, { type: 'edit', changes }, { id });
+    await tree.stop();
+    return warnings;
+  }
+  const inTest = (spec, logger) => startTestTree(spec, { logger });
+  const inProduction = (spec, logger) => startTree(spec, { logger, journal: ':memory:' });
+
+  it('causes one warning in a test tree', async () => {
+    expect(await warningsOf(inTest, { coupon: undefined })).toEqual([
+      expect.stringMatching(/app\/a\/1 omits the property "coupon".*`null`/),
+    ]);
+    expect(await warningsOf(inTest, { coupon: null })).toEqual([]);
+  });
+
+  it('causes no warning in another tree', async () => {
+    expect(await warningsOf(inProduction, { coupon: undefined })).toEqual([]);
   });
 });
