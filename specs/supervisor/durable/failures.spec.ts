@@ -1,6 +1,8 @@
 /** Runs each source of a failure against each kind of stored actor, alone and below parent machines. */
 import { describe, expect, it } from 'vitest';
 import { assign, fromPromise, sendTo } from 'xstate';
+import { startTestTree } from '../../../runtime/library/testing/index.ts';
+import { MemoryJournal } from '../../support/memory-journal.ts';
 import { ACTOR, bug, log, machineOf, releases, wrapped } from '../../support/durable/family.ts';
 
 const MINUTE_MS = 60_000;
@@ -106,3 +108,58 @@ describe.each(KINDS.flatMap((kind) => PARENTS.map((levels) => [kind, levels])))(
     );
   },
 );
+
+describe('a result whose onDone throws', () => {
+  const logicOf = (result, actions, initial = 'idle') => {
+    const states = {
+      idle: { on: { go: 'calling' } },
+      calling: { invoke: { src: 'call', onDone: { target: 'over', actions } } },
+      over: {},
+    };
+    const context = () => ({ log: [], sums: { total: 0 } });
+    const on = { note: { actions: log() } };
+    return machineOf({ context, initial, states, on }, { call: fromPromise(async () => result()) });
+  };
+  const badOnce = (initial?) => {
+    const results = [null];
+    const read = assign({ amount: ({ event }) => event.output.amount });
+    return logicOf(() => (results.length > 0 ? results.pop() : { amount: 1 }), read, initial);
+  };
+  const start = (spec, journal = new MemoryJournal()) =>
+    startTestTree({ id: 'app', children: [{ id: 'a', ...spec }] }, { journal, logger: () => {} });
+
+  it.each(['durable', 'keyed'])('suspends a %s actor if it cannot be stored', async (kind) => {
+    const spoil = assign(({ context }) => ((context.sums.total = Number.NaN), throwing()));
+    await using app = releases(kind, { logger: () => {} });
+    await app.start(logicOf(() => 'receipt', spoil));
+    await app.send(ACTOR, 'go');
+    await app.tree.advance(MINUTE_MS);
+
+    expect(app.tree.reports).toContainEqual(expect.objectContaining({ type: 'set_aside' }));
+    expect(JSON.stringify(app.tree.reports)).not.toMatch(/call stack/);
+  });
+
+  it('does not count towards a reset by failuresMax', async () => {
+    await using tree = await start({
+      logic: badOnce(),
+      resume: { from: 'snapshot', failuresMax: 3 },
+    });
+    for (const type of ['note', 'go']) await tree.sendDurably('app/a', { type });
+    await tree.advance(MINUTE_MS);
+
+    expect(tree.snapshotOf('app/a').context).toMatchObject({ log: ['note'], amount: 1 });
+  });
+
+  it('fails only one start of the tree', async () => {
+    const spec = {
+      logic: badOnce('calling'),
+      resume: 'snapshot',
+      ready: ({ value }) => value === 'over',
+    };
+    const journal = new MemoryJournal();
+    await expect(start(spec, journal)).rejects.toThrow(/start/);
+
+    await using tree = await start(spec, journal);
+    expect(tree.snapshotOf('app/a').context.amount).toBe(1);
+  });
+});

@@ -2,7 +2,15 @@ import { describe, expect, it } from 'vitest';
 import { assign, enqueueActions } from 'xstate';
 import { startTree } from '../../../runtime/actors.ts';
 import { startTestTree } from '../../../runtime/library/testing/index.ts';
-import { ACTOR, machineOf, releases, specOf, wrapped } from '../../support/durable/family.ts';
+import {
+  ACTOR,
+  GATE,
+  askGate,
+  machineOf,
+  releases,
+  specOf,
+  wrapped,
+} from '../../support/durable/family.ts';
 
 describe.each([
   ['durable', []],
@@ -94,4 +102,14 @@ describe('a message for a keyed actor with a property that is undefined', () => 
   it('causes no warning in another tree', async () => {
     expect(await warningsOf(inProduction, { coupon: undefined })).toEqual([]);
   });
+});
+
+it('does not take a ref in a message for an omitted property', async () => {
+  const entries = [];
+  await using app = releases('durable', { logger: (entry) => void entries.push(entry) });
+  await app.start(machineOf({ on: { go: { actions: askGate } } }));
+  await app.send(ACTOR, 'go');
+
+  expect((await app.tree.read(GATE)).context.waiting).toHaveLength(1);
+  expect(entries.filter(({ level }) => level === 'warn')).toEqual([]);
 });
