@@ -6,6 +6,7 @@ import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { Worker } from 'node:worker_threads';
+import '../support/check-invariants.ts';
 import { TRACE_SHOWN, failureText } from './failure-text.ts';
 import { runWorlds } from './outages.ts';
 import type { RunResult } from './world.ts';

@@ -1,7 +1,7 @@
-/** Finds the machines below a supervised actor, resumes them, and finishes the exchanges between them. */
-import type { AnyActorRef, AnyMachineSnapshot, EventObject, Snapshot } from 'xstate';
-import { CHILD, childIdsIn, childPartOf, childPath, type Addressed } from '../child-path.ts';
-import type { Cell, Deliver, QueuedEvent } from '../delivery/cell.ts';
+/** Finds the machines below a supervised actor, and resumes them. */
+import type { AnyMachineSnapshot, EventObject, Snapshot } from 'xstate';
+import { childIdsIn, childPartOf, childPath } from '../child-path.ts';
+import { Placeholder, type Cell } from '../delivery/cell.ts';
 import { RESUME_COMMAND } from '../delivery/commands.ts';
 import { SLICE_EVENTS_MAX } from '../delivery/run-queue.ts';
 import type { Renamed } from '../durable/releases/renamed.ts';
@@ -80,9 +80,6 @@ export function machinesTo(snapshot: unknown, childPart: string, top?: Cell) {
 export const childSnapshotAt = (path: string, snapshot: unknown): Snapshot<unknown> | undefined =>
   machinesTo(snapshot, childPartOf(path)).at(-1)?._snapshot;
 
-/** Holds the place of the children's `mesh.resume` in their actor's mailbox. */
-export const RESUME_CHILDREN: Addressed = { type: 'xstate.mesh.resume', [CHILD]: '' };
-
 /** Whether a restored machine has had `mesh.resume`, until its parent forwards that event. */
 const resumed = new WeakMap<Cell, boolean>();
 
@@ -99,18 +96,18 @@ export function resumeChildren(top: Cell): void {
     return options.snapshot && declares(logic, RESUME_COMMAND);
   });
   for (const cell of cells) resumed.set(cell, false);
-  if (cells.length > 0) top.post(undefined, RESUME_CHILDREN);
+  if (cells.length > 0) top.post(undefined, new Placeholder(deliverResume));
 }
 
 /** As in a flat machine, the stored events come first. Parents come before their children. */
-export function deliverResume(top: Cell, deliver: Deliver): void {
-  settle(top, deliver);
+function deliverResume(top: Cell): void {
+  settle(top);
   for (const cell of descendantsOf(top))
     if (resumed.has(cell) && isRunning(cell)) {
-      deliver(cell, { source: undefined, event: RESUME_COMMAND });
+      top.host.deliverEarly(cell, { source: undefined, event: RESUME_COMMAND });
       resumed.set(cell, true);
     }
-  settle(top, deliver);
+  settle(top);
 }
 
 /** Called when a parent forwards `mesh.resume`. Returns true if the child has already had it. */
@@ -120,110 +117,21 @@ export function isResumedTwice(cell: Cell): boolean {
   return hasResumed;
 }
 
-/** Handles the events between an actor and its descendants. An endless exchange is left queued. */
-export function settle(top: Cell, deliver: Deliver): void {
+/**
+ * Handles the queued events from the actor's own timers and children. Each child has a lane of its
+ * own, so they would otherwise wait for the actor's backlog. An endless exchange is left queued.
+ */
+export function settle(top: Cell): void {
   let left = SLICE_EVENTS_MAX;
-  while (left > 0 && deliverOne(top, deliver)) left--;
+  while (left > 0 && deliverOne(top)) left -= top.host.stepSize;
 }
 
-/**
- * Queues an event from the same actor's machines, or from a `ref.send`, if actions run at once. A
- * child's reaction to an event goes before the queued outside events, as in XState. It never
- * overtakes what the actor or its descendants have sent, and an endless exchange yields.
- */
-export function postOwn(cell: Cell, source: ActorInternals | undefined, event: EventObject): void {
-  const { top, newest: previous, lastOwn } = cell;
-  cell.post(source as AnyActorRef | undefined, event);
-  if (source) cell.durability?.undo.posted(cell);
-
-  // A promise's result that arrives behind the backlog must not hold up the reactions to it.
-  const isReaction = top.isOwnTurn === true;
-  const isResult = !isReaction && !isMachine(source?.logic) && source?._snapshot?.status === 'done';
-  cell.lastOwn = isResult ? lastOwn : cell.newest;
-  if (!isReaction || !source || source[CELL] === cell) return;
-
-  if (cell !== top && top.size > 0) markUnsettled(cell);
-  else if (cell === top && previous) cell.moveUp(previous, lastOwn, SLICE_EVENTS_MAX);
-}
-
-/** Called when a cell gets an event from another machine of its actor. */
-export function markUnsettled(cell: Cell): void {
-  const cells = (cell.top.unsettled ??= new Set());
-  // An actor that gets no outside events must not collect its finished children.
-  for (const oldest of cells) {
-    if (oldest.size > 0 && isRunning(oldest)) break;
-    cells.delete(oldest);
-  }
-  cells.add(cell);
-}
-
-export const isOutsideEventNext = ({ owner, oldest, actor }: Cell): boolean =>
-  owner !== undefined && oldest !== undefined && !isOwn(oldest.source, actor);
-
-/**
- * Lets an actor's machines finish their exchange, as in XState. Otherwise a backlog would have
- * another result than the same events one by one. Timers keep their place, and an endless exchange
- * is left queued. Returns the number of events.
- */
-export function settleBeforeOutsideEvent(top: Cell, deliver: Deliver): number {
-  const cells = top.unsettled ?? new Set();
-  const isInner = ({ source, timer }: QueuedEvent): boolean =>
-    source !== undefined && timer === undefined && isOwn(source, top.actor);
-
-  let count = 0;
-  for (const cell of cells) {
-    cells.delete(cell);
-    while (count < SLICE_EVENTS_MAX && isRunning(cell)) {
-      // If actions run at once, no event may overtake what they have sent with `ref.send`.
-      const entry = top.durability?.defersEffects ? cell.removeNext(isInner) : cell.take();
-      if (!entry) break;
-      count++;
-      deliver(cell, entry);
-    }
-  }
-  top.unsettled = undefined;
-  return count;
-}
-
-function deliverOne(cell: Cell, deliver: Deliver): boolean {
+function deliverOne(cell: Cell): boolean {
   if (cell.exit || internals(cell.actor)._processingStatus === STOPPED) return false;
   const entry = cell.remove(({ source }) => isOwn(source, cell.top.actor));
-  if (entry) deliver(cell, entry);
+  if (entry) cell.host.deliverEarly(cell, entry);
   return (
     entry !== undefined ||
-    (cell.owned
-      ?.values()
-      .some((child) => deliverOne(cellOf(cell.host, internals(child)), deliver)) ??
-      false)
+    (cell.owned?.values().some((child) => deliverOne(cellOf(cell.host, internals(child)))) ?? false)
   );
-}
-
-/**
- * Handles the queued events between an actor's machines. An endless exchange is left queued. The
- * scheduler's time slice can end between two machines, and a commit at that point would acknowledge
- * an event to which only some of them have reacted.
- */
-export function finishStep(top: Cell): void {
-  let left = SLICE_EVENTS_MAX;
-  const visit = (cell: Cell): void => {
-    if (!isMachine(internals(cell.actor).logic)) return;
-    for (const child of cell.owned ?? []) visit(cellOf(cell.host, internals(child)));
-
-    for (; left > 0 && cell.size > 0 && isRunning(cell); left--) {
-      const entry = cell.remove((queued) => isFromOtherMachine(cell, queued));
-      if (!entry) return;
-      cell.host.deliverEarly(cell, entry);
-    }
-  };
-
-  for (let before = Infinity; left < before;) {
-    before = left;
-    visit(top);
-  }
-}
-
-function isFromOtherMachine({ actor, parent, top }: Cell, { source }: QueuedEvent): boolean {
-  // An event from `ref.send` has no source.
-  if (source === undefined) return parent !== undefined;
-  return source !== actor && isOwn(source, top.actor) && isMachine(internals(source).logic);
 }

@@ -43,11 +43,8 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
       found.fact === 'running'
         ? isShorter(found.actual, found.expected)
         : hasMore(found, ' ends') && !hasMore(found, ' starts'),
-    'ref-send-to-stopping-child': ({ uses, fact, actual, expected }) =>
-      uses('childSend', 'refSend') && fact.startsWith('effects') && isShorter(actual, expected),
     'call-reports-each-attempt': ({ uses }) =>
       uses(...CALL_KINDS) && uses('refSubscribe', 'snapshotsOfWork', 'callbackWatchesRef'),
-    'sends-are-queued': ({ uses }) => uses('sendToSelf', 'burst', ...REF_SEND_FEATURES),
   },
   stored: {
     'change-in-place': changesInPlace,
@@ -56,13 +53,9 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'action-throws-late': ({ uses }) => uses('throwInAction'),
     'ref-send-comes-late': ({ uses }) => uses(...REF_SEND_FEATURES, 'refSubscribe', 'refOn'),
     'work-starts-late': ({ uses }) => uses(...WORK_KINDS.filter((kind) => kind !== 'transition')),
-    'child-queue-waits': ({ uses, childUses }) =>
-      childUses('machine', 'transition', 'sendToSelf') || (uses('machine') && uses('spawnAndSend')),
   },
   keyed: {
     'undefined-in-message': ({ uses }) => uses('patchUndefined'),
-    // Only here is a burst really queued: in the other modes, `send` returns after the event is handled.
-    'sends-are-queued': ({ uses }) => uses('burst'),
     'change-in-place': changesInPlace,
   },
   restored: {

@@ -7,8 +7,6 @@
 export const KNOWN_CAUSES: Readonly<Record<string, string>> = {
   // In every kind of actor.
   'orphans-are-stopped': 'The tree stops a child that XState leaves running after its parent has failed or has lost its ref.',
-  'sends-are-queued': 'An event that a machine sends to itself or to another machine of its actor is queued, so other events can overtake it.',
-  'ref-send-to-stopping-child': 'A child machine never handles an event that an action sends to its ref in the step that stops it.',
   'call-reports-each-attempt': 'A promise that is named in `calls` notifies its subscribers and `onSnapshot` of each attempt.',
 
   // In durable and keyed actors.
@@ -17,7 +15,6 @@ export const KNOWN_CAUSES: Readonly<Record<string, string>> = {
   'action-throws-late': 'A custom action throws after the commit, so the rest of its step has already happened.',
   'ref-send-comes-late': 'A custom action or a listener calls `ref.send` after the commit, so other events overtake that event.',
   'work-starts-late': 'A promise, callback or observable starts after the commit, so other events overtake its first ones.',
-  'child-queue-waits': 'The events that a starting child machine gets from itself or its children wait, so other events overtake them.',
   'ref-send-to-stopped-child': 'An event that a custom action sends to a child is lost if the same step stops that child.',
   'displaced-child-is-listed': 'A child whose id was given to a newer child stays in `children`, under another key.',
   'last-step-is-not-stored': 'An actor whose last step cannot be stored finishes without its output, or with the context from before that step.',

@@ -10,7 +10,7 @@ import { PINNED_PROGRAMS, pinnedText } from './pinned-programs.ts';
 import { shrink } from './shrink.ts';
 
 /** This number may be lowered, but never raised. */
-const KNOWN_CAUSES_MAX = 23;
+const KNOWN_CAUSES_MAX = 20;
 
 describe('KNOWN_CAUSES', () => {
   const pinned = Object.entries(PINNED_PROGRAMS);

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { Cell, type CellHost, type QueuedEvent } from '../../../supervisor/delivery/cell.ts';
+import { Cell, type CellHost } from '../../../supervisor/delivery/cell.ts';
 
 const host = { schedule() {}, senderContext() {} } as unknown as CellHost;
-const isInner = ({ event }: QueuedEvent): boolean => event.type === 'inner';
+const typesIn = (cell: Cell): string[] => [...cell.unread()].map(({ event }) => event.type);
 
 function cellWith(...types: string[]): Cell {
   const cell = new Cell(host, undefined, undefined, 1);
@@ -10,25 +10,27 @@ function cellWith(...types: string[]): Cell {
   return cell;
 }
 
-it('examines each event of a backlog once in a continued search', () => {
-  const cell = cellWith(...Array.from({ length: 100 }, () => 'outer'));
-  let examined = 0;
-  do {
-    cell.post(undefined, { type: 'inner' });
-    expect(cell.removeNext((entry) => (examined++, isInner(entry)))).toBeDefined();
-  } while (cell.take());
-  expect(examined).toBe(201);
+it('puts inner events before all inputs, in their own order', () => {
+  const cell = cellWith('input');
+  for (const type of ['first', 'second']) cell.postInner(undefined, { type });
+  expect(typesIn(cell)).toEqual(['first', 'second', 'input']);
 });
 
-it('continues a search after events were removed or put back', () => {
-  const cell = cellWith('first', 'second', 'inner');
-  const inner = cell.removeNext(isInner);
-  cell.putBack(inner!);
-  expect(cell.removeNext(isInner)).toBe(inner);
-  expect(cell.removeNext(isInner)).toBeUndefined();
+it('keeps that order after inner events were removed or put back', () => {
+  const cell = cellWith('input');
+  cell.postInner(undefined, { type: 'first' });
+  cell.putBack(cell.take());
+  const removed = cell.postInner(undefined, { type: 'removed' });
+  cell.remove((entry) => entry === removed);
+  cell.postInner(undefined, { type: 'second' });
+  expect(typesIn(cell)).toEqual(['first', 'second', 'input']);
+});
 
-  cell.remove(({ event }) => event.type === 'second');
-  cell.post(undefined, { type: 'inner' });
-  expect(cell.removeNext(isInner)).toBeDefined();
-  expect([...cell.unread()].map(({ event }) => event.type)).toEqual(['first']);
+it('lets only the waiting inputs overtake the inner events when they yield', () => {
+  const cell = cellWith('waiting');
+  cell.postInner(undefined, { type: 'first' });
+  cell.yieldToInputs();
+  cell.post(undefined, { type: 'later' });
+  cell.postInner(undefined, { type: 'second' });
+  expect(typesIn(cell)).toEqual(['waiting', 'first', 'second', 'later']);
 });

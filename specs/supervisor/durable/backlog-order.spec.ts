@@ -60,6 +60,6 @@ describe.each(['plain', 'batched'])("a child's event in a %s actor", (kind) => {
     await using app = releases(kind);
     await app.start(machineOf({ invoke: { id: 'kid', src: 'kid' }, on }, { kid }));
     await app.send(ACTOR, 'go', 'ask', 'outside');
-    expect(await app.logAt(ACTOR)).toEqual(['outside', 'first', 'second']);
+    expect(await app.logAt(ACTOR)).toEqual(['first', 'second', 'outside']);
   });
 });

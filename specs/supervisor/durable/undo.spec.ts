@@ -12,7 +12,11 @@ const kid = machineOf({
 const parent = machineOf(
   {
     initial: 'busy',
-    on: { quit: { actions: sendTo(({ self }) => self, { type: 'leave' }) } },
+    on: {
+      quit: {
+        actions: [sendTo(({ self }) => self, { type: 'leave' }), sendTo('kid', { type: 't.bad' })],
+      },
+    },
     states: {
       busy: {
         invoke: { id: 'kid', src: 'kid', onError: { actions: log('caught') } },
@@ -77,7 +81,7 @@ describe.each(['durable', 'keyed'])('a failed turn of a %s actor', (kind) => {
   it("is not stored if the actor's own earlier event leaves the state with the handler", async () => {
     await using app = releases(kind);
     await app.start(parent);
-    await app.send(ACTOR, 'quit', 't.bad', 'next');
+    await app.send(ACTOR, 'quit', 'leave', 'next');
     expect(await app.logAt(ACTOR)).toEqual(['leave', 'next']);
   });
 

@@ -1,0 +1,190 @@
+/**
+ * A step is one event and the complete reaction of an actor's machines. The run queue schedules
+ * actors, and a step delivers between one actor's machines in XState's order: an idle machine handles
+ * an event at once, and a busy one handles it next, before any input.
+ *
+ * A durable actor undoes a whole turn if it crashes, but keeps an event that threw in a turn of its
+ * own. Its machines therefore leave their queued events until the open turn ends. If the turn goes on
+ * to do something that those events must precede, `catchUp` runs them within it.
+ */
+import type { AnyActorRef, EventObject } from 'xstate';
+import type { Cell, Deliver, QueuedEvent } from '../delivery/cell.ts';
+import { SLICE_EVENTS_MAX, type RunQueue } from '../delivery/run-queue.ts';
+import { invariants } from '../invariants.ts';
+import { descendantsOf } from './child-machines.ts';
+import { NOT_STARTED, RUNNING, internals, isMachine, type ActorInternals } from './shape.ts';
+
+/** Deeper deliveries are queued, before they overflow the stack. */
+const DEPTH_MAX = 64;
+
+/** Delivers the steps of one tree's actors. */
+export class Step {
+  /** The supervised actor whose step is running. Undefined between steps. */
+  top: Cell | undefined = undefined;
+  /** The number of events in the running step, or else in the last one. */
+  size = 0;
+  #budget = 0;
+  #depth = 0;
+  /** The busy machines that the running code has yet to finish, in XState's order. */
+  #unfinished: Cell[] | undefined = undefined;
+  readonly #queue: RunQueue;
+  readonly #handle: Deliver;
+
+  /** `handle` gives one event to a machine. */
+  constructor(queue: RunQueue, handle: Deliver) {
+    this.#queue = queue;
+    this.#handle = handle;
+  }
+
+  /** Lets a machine handle an event now. This begins a step, unless the machine's actor is in one. */
+  readonly deliver: Deliver = (cell, entry) => this.run(cell, this.#handle, entry);
+
+  /** Like `deliver`, in the context of the event's sender, and with errors attributed to the machine. */
+  readonly deliverAs: Deliver = (cell, entry) => this.#callAs(cell, this.deliver, entry);
+
+  #callAs(cell: Cell, deliver: Deliver, entry: Parameters<Deliver>[1]): void {
+    const scope = entry.context?.scope;
+    if (scope) scope.runInAsyncScope(this.#queue.runAs, this.#queue, cell, deliver, cell, entry);
+    else this.#queue.runAs(cell, deliver, cell, entry);
+  }
+
+  /** Passes an event between the machines of one actor. */
+  pass(cell: Cell, source: ActorInternals | undefined, event: EventObject): void {
+    const actor = internals(cell.actor);
+    const entry = { source: source as AnyActorRef | undefined, event };
+    const isStarted = actor._processingStatus !== NOT_STARTED;
+    const mustQueue = isStarted ? cell.activity === 'busy' : isMachine(actor.logic);
+
+    // XState may stop a child right after its parent's event, so that event never waits for a lane.
+    if (!mustQueue && (actor._parent === source || !isStarted)) return this.deliver(cell, entry);
+
+    const isIdle = !mustQueue && cell.activity === 'idle' && !cell.hasInner;
+    if (isIdle && this.#mayContinue(cell)) return this.deliverAs(cell, entry);
+
+    const queued = cell.postInner(entry.source, event);
+    cell.durability?.undo.posted(cell, queued);
+    if (!isIdle) return;
+    cell.activity = 'busy';
+    (this.#unfinished ??= []).push(cell);
+  }
+
+  #mayContinue({ durability }: Cell): boolean {
+    return this.#depth < DEPTH_MAX && (durability === undefined || !durability.isInTurn);
+  }
+
+  /** Calls `work`, in which the machine starts or handles an event, and then finishes its queued events. */
+  run<Argument>(
+    cell: Cell,
+    work: (cell: Cell, argument: Argument) => void,
+    argument: Argument,
+    isActorStart = false,
+  ): void {
+    const { top: outer, size } = this;
+    const older = this.#unfinished;
+    const budget = this.#budget;
+    const top = cell.parent === undefined ? cell : cell.top;
+    if (top !== outer) this.#begin(top);
+
+    const wasBusy = cell.activity === 'busy';
+    cell.activity = 'busy';
+    this.#unfinished = undefined;
+    this.#depth++;
+    this.size++;
+    try {
+      work(cell, argument);
+    } finally {
+      this.#depth--;
+      if (!wasBusy) this.#leave(cell);
+      if (this.#unfinished !== undefined) {
+        // What follows the start is not part of it, and must not make it fail.
+        if (isActorStart) for (const machine of this.#take()) this.#suspend(machine);
+        else if (top !== outer || this.#mayContinue(cell)) this.#finish(cell);
+      }
+      if (older !== undefined) this.#unfinished = [...this.#take(), ...older];
+
+      this.top = outer;
+      if (top !== outer && invariants.isOn) checkEnd(top);
+      if (top !== outer && outer !== undefined) [this.size, this.#budget] = [size, budget];
+    }
+  }
+
+  #begin(top: Cell): void {
+    this.top = top;
+    this.size = 0;
+    this.#budget = SLICE_EVENTS_MAX;
+  }
+
+  #leave(cell: Cell): void {
+    if (cell.hasInner || this.#unfinished !== undefined) (this.#unfinished ??= []).push(cell);
+    else cell.activity = 'idle';
+  }
+
+  #take(): Cell[] {
+    const cells = this.#unfinished ?? [];
+    this.#unfinished = undefined;
+    return cells;
+  }
+
+  /** Call this before a machine sends an event, sets a timer, or starts or stops a child. */
+  catchUp(): void {
+    if (this.#unfinished !== undefined && this.#depth < DEPTH_MAX) this.#finish(undefined);
+  }
+
+  /** `current` is the machine to which errors are already attributed. */
+  #finish(current: Cell | undefined): void {
+    const stack = this.#take().reverse();
+    for (let cell = stack.at(-1); cell !== undefined; cell = stack.at(-1)) {
+      if (!this.#canHandleNext(cell)) {
+        stack.pop();
+        if (cell.hasInner) this.#suspend(cell);
+        else cell.activity = 'idle';
+        continue;
+      }
+
+      const entry = cell.take() as QueuedEvent;
+      cell.durability?.undo.taken(cell, entry);
+      this.size++;
+      this.#depth++;
+      if (cell === current && entry.context === this.#queue.senderContext())
+        this.#handle(cell, entry);
+      else this.#callAs(cell, this.#handle, entry);
+      this.#depth--;
+      if (this.#unfinished !== undefined) stack.push(...this.#take().reverse());
+    }
+  }
+
+  #canHandleNext(cell: Cell): boolean {
+    const top = this.top as Cell;
+    if (cell.oldest?.isInner !== true || top.exit !== undefined) return false;
+    if (internals(cell.actor)._processingStatus !== RUNNING) return false;
+
+    // Each child may get one event and answer it, however many children there are.
+    if (this.size >= this.#budget && this.#budget === SLICE_EVENTS_MAX)
+      this.#budget += 1 + 2 * descendantsOf(top).length;
+    if (this.size < this.#budget) return true;
+
+    // The exchange may be endless.
+    cell.yieldToInputs();
+    return false;
+  }
+
+  /** Leaves the machine's queued events to its lane. */
+  #suspend(cell: Cell): void {
+    // A machine that has yet to start gets them when it does.
+    const isStarted = internals(cell.actor)._processingStatus !== NOT_STARTED;
+    if (isStarted) cell.suspend();
+    else cell.activity = 'idle';
+  }
+}
+
+function checkEnd(top: Cell): void {
+  for (const cell of [top, ...descendantsOf(top)]) {
+    const isRunning = internals(cell.actor)?._processingStatus === RUNNING && !top.exit;
+    invariants.check(cell.activity !== 'busy', 'A machine is busy after its step.', cell.path);
+    invariants.check(
+      !isRunning || !cell.hasInner || cell.isScheduled,
+      'A machine has an inner event that nothing will deliver.',
+      cell.path,
+    );
+  }
+}
