@@ -10,10 +10,12 @@ import { formatViolation, type Rule } from './support/tidy/rule.ts';
 import { TEXT_RULES } from './support/tidy/text-rules.ts';
 import { WORD_RULES } from './support/tidy/word-rules.ts';
 import { WORLD_RULES } from './support/tidy/world-rules.ts';
+import { XSTATE_RULES } from './support/tidy/xstate-rules.ts';
 
 const RULES: readonly Rule[] = [
   ...NAME_RULES,
   ...IMPORT_RULES,
+  ...XSTATE_RULES,
   ...WORLD_RULES,
   ...PRIVILEGE_RULES,
   ...TEXT_RULES,

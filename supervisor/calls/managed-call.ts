@@ -14,6 +14,7 @@ import { supervisorError } from '../errors.ts';
 import type { AsyncScope, Tracer } from '../ports.ts';
 import type { TreeScope } from '../supervisor.ts';
 import { handlesError } from '../xstate/child-errors.ts';
+import { currentEventOf, parentOf, processingStatusOf, snapshotOf } from '../xstate/internals.ts';
 import { RUNNING, STOP_SIGNAL, cellOf, internals, srcOf } from '../xstate/shape.ts';
 import {
   ATTEMPTS_DEFAULT,
@@ -54,7 +55,7 @@ export function manageCall(child: Child, cell: Cell): void {
   if (!calls) return;
 
   const actor = internals(cell.actor);
-  const { logic } = internals(actor._parent);
+  const { logic } = internals(parentOf(actor));
   const name = srcOf(actor) ?? namedActorsIn(logic).find(([, named]) => named === actor.src)?.[0];
   const policy = name !== undefined && Object.hasOwn(calls, name) && calls[name];
   if (policy && isPromiseLogic(actor.logic))
@@ -125,7 +126,7 @@ class ManagedCall {
   }
 
   #start({ call }: CallSnapshot): void {
-    if (internals(this.#cell.actor)._processingStatus !== RUNNING) return;
+    if (processingStatusOf(this.#cell.actor) !== RUNNING) return;
 
     const tracer = this.#tracer;
     const capture = () => this.#tree.host.capture();
@@ -244,8 +245,9 @@ class ManagedCall {
       return this.#wait({ ...failed, dueAtMs: clock.now() + Math.ceil(delayMs), isBackingOff });
     }
 
-    const { id, _parent: parent } = internals(this.#cell.actor);
-    if (!this.#child.durable || handlesError(internals(parent), id, error)) return undefined;
+    const actor = internals(this.#cell.actor);
+    if (!this.#child.durable || handlesError(internals(parentOf(actor)), actor.id, error))
+      return undefined;
     this.#suspendSoon();
     return { ...failed, hasFailed: true };
   }
@@ -303,7 +305,7 @@ export function errorText(error: unknown): string {
 function askTime(cell: Cell, nowMs: number): number | undefined {
   const { askedAtMs = -Infinity } = lastResolved.get(cell.top) ?? {};
   for (let above = cell.parent; above; above = above.parent) {
-    const event = internals(above.actor).mailbox._current?.value;
+    const event = currentEventOf(above.actor);
     if (event && 'replyTo' in event && typeof event.replyTo === 'string') return nowMs;
     if (event?.type.startsWith('xstate.done.') && nowMs - askedAtMs < PRIORITY_MS) return askedAtMs;
   }
@@ -312,7 +314,7 @@ function askTime(cell: Cell, nowMs: number): number | undefined {
 
 const callsBelow = ({ owned = new Set(), host }: Cell): (CallState & { name: string })[] =>
   [...owned].map(internals).flatMap((actor) => {
-    const call = callIn(actor._snapshot);
+    const call = callIn(snapshotOf(actor));
     return call ? { ...call, name: srcOf(actor) ?? actor.id } : callsBelow(cellOf(host, actor));
   });
 

@@ -4,6 +4,7 @@
  * actor lists it again under a key of its own. A child whose explicit ID is used again is not listed,
  * because programs replace reminders that way, and would get one reminder for each spawn.
  */
+import { parentOf, processingStatusOf, scopeOf, snapshotOf } from '../xstate/internals.ts';
 import { CELL, STOPPED, internals, type ActorInternals } from '../xstate/shape.ts';
 import { childrenOf } from './stored-refs.ts';
 
@@ -20,11 +21,11 @@ export function keepDisplaced(child: ActorInternals, onUnstored: (id: string) =>
     return;
   }
 
-  const parent = internals(child._parent);
+  const parent = internals(parentOf(child));
   if (child.options.id !== undefined && !hasNamesake(child, parent)) return;
 
   // Deferring twice waits for the rest of the step, which may stop children.
-  const scope = parent._actorScope as { defer(task: () => void): void };
+  const scope = scopeOf(parent) as { defer(task: () => void): void };
   scope.defer(() => scope.defer(() => listDisplaced(parent, onUnstored)));
 }
 
@@ -35,7 +36,7 @@ function hasNamesake(child: ActorInternals, parent: ActorInternals): boolean {
 }
 
 function listDisplaced(parent: ActorInternals, onUnstored: (id: string) => void): void {
-  if (parent._snapshot.status !== 'active') return;
+  if (snapshotOf(parent).status !== 'active') return;
   // The step has spawned a child, so no earlier snapshot shares this object.
   const children = childrenOf(parent) as Record<string, unknown>;
 
@@ -59,4 +60,4 @@ function listDisplaced(parent: ActorInternals, onUnstored: (id: string) => void)
 }
 
 const isLive = (actor: ActorInternals): boolean =>
-  actor._processingStatus !== STOPPED && actor._snapshot?.status === 'active';
+  processingStatusOf(actor) !== STOPPED && snapshotOf(actor)?.status === 'active';

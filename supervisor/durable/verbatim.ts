@@ -1,4 +1,5 @@
 /** Spares large values the searches for refs, errors and values that JSON lacks. */
+import { hasActiveNodes } from '../xstate/internals.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -23,7 +24,7 @@ export class Verbatim {
 
 /** A machine's snapshot looks like plain data, but has its own stored form. */
 export const isPlainObject = (value: object): value is Fields =>
-  Object.getPrototypeOf(value) === Object.prototype && !('_nodes' in value);
+  Object.getPrototypeOf(value) === Object.prototype && !hasActiveNodes(value);
 
 /** Whether a key needs an escape or a mark. */
 export const isReservedKey = (key: string): boolean =>

@@ -11,6 +11,7 @@ import { stateText, type TreeNode } from '../describe.ts';
 import type { Defer } from '../ports.ts';
 import type { ExitReasonJson } from '../exit-reason.ts';
 import type { Supervisor } from '../supervisor.ts';
+import { snapshotOf } from '../xstate/internals.ts';
 import { cellOf, internals, srcOf } from '../xstate/shape.ts';
 import type {
   ActorStarted,
@@ -179,7 +180,7 @@ export class Inspection {
       if (known ? known.has(at) : !isExit) continue;
       known?.add(at);
       const [seq, atMs, { path, incarnation }] = [this.#seq, this.#options.clock.now(), at];
-      add(new Transition(seq, atMs, at, SKIPPED, internals(at.actor)._snapshot, []), true);
+      add(new Transition(seq, atMs, at, SKIPPED, snapshotOf(at.actor), []), true);
       if (event) add({ type: 'event.delivered', seq, atMs, path, incarnation, event }, true);
     }
   }
@@ -314,7 +315,7 @@ export const actorsOf = (root: Supervisor): InspectedActor[] =>
   cellsOf(root).flatMap((cell) => {
     const { actor, path, incarnation } = cell;
     if (!actor) return [];
-    const snapshot = internals(actor)._snapshot;
+    const snapshot = snapshotOf(actor);
     const seen = { path, incarnation, snapshot, timers: () => timersOf(cell) };
     const src = srcOf(internals(actor));
     return src === undefined ? seen : { ...seen, src };

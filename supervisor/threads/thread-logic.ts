@@ -54,7 +54,7 @@ export interface ThreadPlace {
 const HEARTBEAT_TIMEOUT_MS_DEFAULT = 5000;
 
 /** Snapshot members that need the machine itself, and so are available only in the thread. */
-type Unmirrored = 'can' | 'getMeta' | 'machine' | '_nodes' | 'children' | 'toJSON';
+type Unmirrored = 'can' | 'getMeta' | 'machine' | 'children' | 'toJSON' | `_${string}`;
 
 /** A snapshot as seen from outside its thread: a copy of the data, with `matches` and `hasTag`. */
 export type MirrorOf<Seen> = Seen extends { readonly value: unknown }

@@ -8,6 +8,12 @@ import {
   type InspectionEvent,
 } from 'xstate';
 import { serialize } from '../../../machines/kernel/serialize.ts';
+import {
+  activeNodesOf,
+  setInspector,
+  setParent,
+  transitionsIn,
+} from '../../../supervisor/xstate/internals.ts';
 import { chartOf, triggerOf, transitionIdOf, type Chart } from '../charts/chart.ts';
 import { coverageOf, writeCoverage, type Coverage } from '../charts/coverage.ts';
 import { pinnedFrom } from './pinned.ts';
@@ -44,7 +50,7 @@ export class ModelCoverage {
   /** Records the ids of transitions, and the state that they lead to. */
   record(ids: readonly string[], to?: AnyMachineSnapshot): void {
     for (const id of ids) this.#counts.set(id, (this.#counts.get(id) ?? 0) + 1);
-    for (const { path } of to?._nodes ?? []) this.#entered.add(path.join('.'));
+    for (const { path } of to ? activeNodesOf(to) : []) this.#entered.add(path.join('.'));
   }
 
   /** Records the transitions of a step that failed. They do not count as taken. */
@@ -107,7 +113,7 @@ function takenDuring(
 ): [taken: readonly string[], to: AnyMachineSnapshot] {
   const taken: string[] = [];
   const scope = inertScope(from, actorId, (seen) => {
-    if (seen.type === '@xstate.microstep') taken.push(...seen._transitions.map(transitionIdOf));
+    if (seen.type === '@xstate.microstep') taken.push(...transitionsIn(seen).map(transitionIdOf));
   });
   return [taken, pinnedFrom(from, () => compute(scope))];
 }
@@ -118,7 +124,9 @@ export function handlerOf(
   event: EventObject,
   skipsGuards = false,
 ): string[] {
-  const all = from._nodes.toReversed().flatMap((node) => node.transitions.get(event.type) ?? []);
+  const all = activeNodesOf(from)
+    .toReversed()
+    .flatMap((node) => node.transitions.get(event.type) ?? []);
   const first = all.slice(0, 1).map(transitionIdOf);
   if (skipsGuards) return first;
   try {
@@ -164,16 +172,13 @@ export function inertScope(
   inspect: (seen: InspectionEvent) => void = nothing,
 ): AnyActorScope {
   const self = createEmptyActor();
-  Object.assign(
-    self,
-    { _parent: self, id: actorId ?? 'actor' },
-    from && { getSnapshot: () => from },
-  );
+  setParent(self, self);
+  Object.assign(self, { id: actorId ?? 'actor' }, from && { getSnapshot: () => from });
   const spawned = self.system.get;
   const children = Object.values<{ systemId?: string } | undefined>(from?.children ?? {});
   const get = (id: string): unknown => spawned(id) ?? children.find((one) => one?.systemId === id);
   let microsteps = 0;
-  const _sendInspectionEvent = (seen: InspectionEvent): void => {
+  setInspector(self.system, (seen) => {
     if (seen.type === '@xstate.microstep' && ++microsteps > MICROSTEPS_MAX) {
       const { machine, value } = seen.snapshot as AnyMachineSnapshot;
       if (machine.config.options?.maxIterations === undefined)
@@ -184,8 +189,8 @@ export function inertScope(
     }
     // A child machine reports the steps of its own start to the same system.
     if (seen.actorRef === self) inspect(seen);
-  };
-  Object.assign(self.system, { get, _sendInspectionEvent });
+  });
+  Object.assign(self.system, { get });
   const { id, sessionId, system } = self;
   const effects = { defer: nothing, emit: nothing, stopChild: nothing, actionExecutor: nothing };
   return { self, id, sessionId, system, logger: nothing, ...effects };

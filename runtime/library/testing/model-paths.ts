@@ -23,6 +23,7 @@ import type {
 } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { isUnawaited, synchronous } from '../../../supervisor/callbacks.ts';
+import { activeNodesOf } from '../../../supervisor/xstate/internals.ts';
 import { callerOf } from '../../system/process-logger.ts';
 import { effectName, eventLabel } from '../charts/chart.ts';
 import { stateText } from '../charts/mermaid.ts';
@@ -373,12 +374,12 @@ export function eventsIn<TMachine extends AnyStateMachine>(
  * `onSnapshot`.
  */
 function snapshotEvents(
-  { children, _nodes }: AnyMachineSnapshot,
+  state: AnyMachineSnapshot,
   { snapshots }: Pick<ModelOptions<AnyStateMachine>, 'snapshots'>,
 ): EventObject[] {
-  return Object.entries<AnyActorRef | undefined>(children).flatMap(([id, child]) => {
+  return Object.entries<AnyActorRef | undefined>(state.children).flatMap(([id, child]) => {
     const type = `xstate.snapshot.${id}`;
-    if (!child || !_nodes.some(({ transitions }) => transitions.has(type))) return [];
+    if (!child || !activeNodesOf(state).some(({ transitions }) => transitions.has(type))) return [];
     const first = child.getSnapshot() as { readonly status: string };
     const given = snapshots?.[typeof child.src === 'string' ? child.src : id] ?? snapshots?.[id];
     const all = given?.map((fields) => ({ ...first, ...fields })) ?? [first];
@@ -392,7 +393,7 @@ export function lifecycleEvents<TMachine extends AnyStateMachine>(
   model: Pick<ModelOptions<TMachine>, 'outputs' | 'errors'>,
 ): EventObject[] {
   const options = model as AnyModel;
-  return snapshot._nodes.flatMap((node) => [
+  return activeNodesOf(snapshot).flatMap((node) => [
     ...node.invoke.flatMap((invoked) => {
       const { id, src } = invoked;
       const effect = typeof src === 'string' ? src : id;
@@ -468,8 +469,8 @@ export const isIgnored = (from: AnyMachineSnapshot, event: EventObject): boolean
   (!event.type.startsWith('xstate.error.actor') &&
     pinnedFrom(from, () => (from.machine.getTransitionData(from, event) ?? []).length === 0));
 
-export const leavesOf = ({ _nodes }: AnyMachineSnapshot) =>
-  _nodes.filter(({ type }) => type === 'atomic' || type === 'final');
+export const leavesOf = (state: AnyMachineSnapshot) =>
+  activeNodesOf(state).filter(({ type }) => type === 'atomic' || type === 'final');
 
 /**
  * Names a snapshot's active states: `serving.running`, or `left.idle + right.busy` for parallel
@@ -482,12 +483,13 @@ export function stateName(snapshot: AnyMachineSnapshot): string {
 }
 
 /** The event's label in the chart: `pay`, `error(sendMail)`, `after 5 s`. */
-export function eventName({ _nodes, machine }: AnyMachineSnapshot, { type }: EventObject): string {
+export function eventName(state: AnyMachineSnapshot, { type }: EventObject): string {
+  const nodes = activeNodesOf(state);
   const node =
-    _nodes.find(({ invoke }) => invoke.some(({ id }) => type.endsWith(`.${id}`))) ??
-    _nodes.find(({ transitions }) => transitions.has(type));
-  const timed = _nodes.find(({ after }) => after.some(({ eventType }) => eventType === type));
-  return eventLabel(type, timed ?? node ?? machine.root);
+    nodes.find(({ invoke }) => invoke.some(({ id }) => type.endsWith(`.${id}`))) ??
+    nodes.find(({ transitions }) => transitions.has(type));
+  const timed = nodes.find(({ after }) => after.some(({ eventType }) => eventType === type));
+  return eventLabel(type, timed ?? node ?? state.machine.root);
 }
 
 /** The most detailed name that fits, or else the shortest. It is numbered if `names` has it. */
@@ -499,7 +501,7 @@ export function stepName(
   const whole = (state: AnyMachineSnapshot): string => stateName(state) || state.machine.id;
   // Uses only the last key of each state, and only the parallel regions that change.
   const brief = (state: AnyMachineSnapshot, other: AnyMachineSnapshot): string => {
-    const moved = leavesOf(state).filter((leaf) => !other._nodes.includes(leaf));
+    const moved = leavesOf(state).filter((leaf) => !activeNodesOf(other).includes(leaf));
     return (moved.length > 0 ? moved : leavesOf(state)).map(({ key }) => key).join(' + ');
   };
   const [what, source] = [eventName(from, event), brief(from, to)];

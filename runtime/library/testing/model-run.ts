@@ -12,6 +12,7 @@ import {
   type EventObject,
 } from 'xstate';
 import { REPLY_BUILDERS } from '../../../supervisor/reply.ts';
+import { setParent } from '../../../supervisor/xstate/internals.ts';
 import { inertScope } from './model-coverage.ts';
 import type { Step } from './model-paths.ts';
 import { pinned, type Moment } from './pinned.ts';
@@ -238,6 +239,6 @@ const namedActor = (id: string): AnyActorRef => Object.assign(createEmptyActor()
 function populatedScope(from: AnyMachineSnapshot | undefined, id?: string): AnyActorScope {
   const scope = inertScope(from, id);
   Object.assign(scope.system, { get: namedActor });
-  Object.assign(scope.self, { _parent: namedActor('parent') });
+  setParent(scope.self, namedActor('parent'));
   return scope;
 }

@@ -7,6 +7,7 @@ import type {
   EventObject,
 } from 'xstate';
 import { nodesOf } from '../../../supervisor/durable/releases/chart.ts';
+import { activeNodesOf } from '../../../supervisor/xstate/internals.ts';
 import { eventLabel } from '../charts/chart.ts';
 import { isPromiseLogic } from './explore/stubs.ts';
 import { accepts } from './search/stimuli.ts';
@@ -47,7 +48,9 @@ export function unhandledRejections(
   for (const { state, event } of arrivals) {
     if (!state) continue;
     const reject = ({ id, src }: AnyActor): void => {
-      const owner = state._nodes.find(({ invoke }) => invoke.some((invoked) => invoked.id === id));
+      const owner = activeNodesOf(state).find(({ invoke }) =>
+        invoke.some((invoked) => invoked.id === id),
+      );
       const spawned = typeof src === 'string' ? src : 'inline';
       add(owner ?? machine.root, `xstate.error.actor.${owner ? id : spawned}`);
     };
@@ -61,7 +64,7 @@ export function unhandledRejections(
       const type = `xstate.error.actor.${child?.id}`;
       if (!child || started.has(type) || !isPromiseLogic(child.logic)) continue;
       started.set(type, child);
-      if (!state._nodes.some((node) => handles(node, type))) reject(child);
+      if (!activeNodesOf(state).some((node) => handles(node, type))) reject(child);
     }
   }
   return [...names];

@@ -1,5 +1,6 @@
 /** The parts of a machine's definition that a stored record refers to: states, waits and actor names. */
 import type { AnyStateMachine, StateValue } from 'xstate';
+import { activeNodesOf } from '../../xstate/internals.ts';
 import { isMachine } from '../../xstate/shape.ts';
 
 export type StateNode = AnyStateMachine['root'];
@@ -60,8 +61,12 @@ export function configurationOf(machine: AnyStateMachine, states: readonly State
   type Tree = { [key: string]: Tree };
   const partial: Tree = {};
   for (const { path } of states) path.reduce((tree, key) => (tree[key] ??= {}), partial);
-  const { value, status, _nodes } = machine.resolveState({ value: partial, context: {} });
-  return { value: value as StateValue, isDone: status === 'done', nodes: _nodes };
+  const state = machine.resolveState({ value: partial, context: {} });
+  return {
+    value: state.value as StateValue,
+    isDone: state.status === 'done',
+    nodes: activeNodesOf(state),
+  };
 }
 
 /**

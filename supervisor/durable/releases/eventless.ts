@@ -3,6 +3,7 @@
  * finds those that were written to follow an event, and would crash or decide wrongly without one.
  */
 import type { AnyStateMachine, StateValue } from 'xstate';
+import { activeNodesOf } from '../../xstate/internals.ts';
 import { candidateOf, isTaken } from '../../plans/guards.ts';
 
 /** XState evaluates only eventless transitions for this event; not even `*` matches it. */
@@ -18,7 +19,7 @@ export function needsEvent(machine: AnyStateMachine, value: StateValue, context:
     },
   });
   const snapshot = machine.resolveState({ value, context });
-  for (const node of snapshot._nodes)
+  for (const node of activeNodesOf(snapshot))
     try {
       const taken = node.always?.find((one) => {
         const candidate = candidateOf(machine as never, node as never, one as never);

@@ -9,6 +9,7 @@ import type { BuiltinAction, MachineSnapshot, Scope } from '../../plans/machine-
 import { actorNamesOf, familyOf, logicOf, nodesOf, waitsIn } from './chart.ts';
 import { spawnChild } from '../../xstate/five.ts';
 import { renamedOf } from './renamed.ts';
+import { activeNodesOf, scopeOf, setSnapshot, snapshotOf } from '../../xstate/internals.ts';
 import { beforeCrash, internals, isMachine, type ActorInternals } from '../../xstate/shape.ts';
 
 interface Invocation {
@@ -53,18 +54,18 @@ function visitMachines(
   address = '',
 ): void {
   // The last record of a crashing actor holds its state from before the crash.
-  const snapshot = address === '' ? beforeCrash(actor._snapshot) : actor._snapshot;
+  const snapshot = address === '' ? beforeCrash(snapshotOf(actor)) : snapshotOf(actor);
   if (!isMachine(actor.logic) || snapshot?.status !== 'active') return;
   visit(actor, address);
-  const { children } = actor._snapshot as unknown as MachineSnapshot;
+  const { children } = snapshotOf(actor) as unknown as MachineSnapshot;
   for (const id in children) {
     const child = children[id];
     if (child) visitMachines(internals(child), visit, `${address}${id}/`);
   }
 }
 
-const activeNodesOf = ({ _snapshot }: ActorInternals): readonly Node[] =>
-  (_snapshot as unknown as { readonly _nodes: readonly Node[] })._nodes;
+const statesOf = (machine: ActorInternals) =>
+  activeNodesOf(snapshotOf(machine) as never) as unknown as readonly Node[];
 
 /**
  * Lists the timers and invocations of the active states of the actor and its descendant machines.
@@ -72,7 +73,7 @@ const activeNodesOf = ({ _snapshot }: ActorInternals): readonly Node[] =>
 export function waitsOf(actor: ActorInternals): string[] {
   const waits: string[] = [];
   visitMachines(actor, (machine, address) => {
-    for (const node of activeNodesOf(machine))
+    for (const node of statesOf(machine))
       for (const name of namesOf(node)) waits.push(address + name);
   });
   return waits;
@@ -159,7 +160,7 @@ export function beginNewWaits(actor: unknown, { release, waits = [] }: DurableRe
   const resumed = new Map<ActorInternals, string>();
   visitMachines(root, (machine, address) => resumed.set(machine, address));
   for (const [machine, address] of resumed)
-    for (const node of activeNodesOf(machine)) {
+    for (const node of statesOf(machine)) {
       for (const timer of timersOf(node))
         if (!known.has(address + timer.id))
           resolve(machine, timer, ({ event, delay, id }) => {
@@ -183,12 +184,12 @@ function resolve(
   action: BuiltinAction,
   perform: (params: Readonly<Record<string, unknown>>) => void,
 ): void {
-  const scope = machine._actorScope as Scope;
-  const snapshot = machine._snapshot as unknown as MachineSnapshot;
+  const scope = scopeOf(machine) as Scope;
+  const snapshot = snapshotOf(machine) as unknown as MachineSnapshot;
   const { context } = snapshot;
   const info = { context, event: { type: 'xstate.init' }, self: machine, system: machine.system };
   const extra = { internalQueue: [], deferredActorIds: undefined };
   const [next, params] = action.resolve(scope, snapshot, info, undefined, action, extra);
-  machine._snapshot = next as never;
+  setSnapshot(machine, next as never);
   perform(params as Readonly<Record<string, unknown>>);
 }

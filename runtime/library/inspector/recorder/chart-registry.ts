@@ -1,6 +1,7 @@
 /** Keeps the statechart of every machine definition seen, under a unique key. */
 import type { AnyMachineSnapshot, AnyStateMachine, StateValue, Snapshot } from 'xstate';
 import { shownByThread, type TransitionDefinition } from '../../../../supervisor/index.ts';
+import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import {
   chartOf,
   guardOf,
@@ -92,9 +93,10 @@ export function machineOfSnapshot(snapshot: unknown): AnyStateMachine | undefine
 
 /** Returns the ids of the active states, excluding the root. */
 export function activeOf(snapshot: unknown): string[] {
-  const { _nodes: nodes, value } = (snapshot ?? {}) as Partial<AnyMachineSnapshot>;
+  const seen = (snapshot ?? {}) as AnyMachineSnapshot;
   // The snapshot of an actor in a thread is a copy without its machine.
-  if (nodes === undefined) return value === undefined ? [] : pathsIn(value as StateValue);
+  const nodes = activeNodesOf(seen);
+  if (!nodes) return seen.value === undefined ? [] : pathsIn(seen.value as StateValue);
   return nodes.filter(({ path }) => path.length > 0).map(({ path }) => path.join('.'));
 }
 

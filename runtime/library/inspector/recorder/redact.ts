@@ -6,6 +6,7 @@ import {
   redactField,
 } from '../../../../machines/kernel/secret-fields.ts';
 import { SECRET, withoutPasswords } from '../../../../machines/kernel/secrets.ts';
+import { hasActiveNodes } from '../../../../supervisor/xstate/internals.ts';
 import type { Json } from '../ui/wire.types.ts';
 
 /** Additional patterns for environment variable names, such as `STRIPE_KEY` and `SENTRY_DSN`. */
@@ -90,7 +91,7 @@ function show(value: unknown, depth: number, budget: Budget): Json {
     const { path, id } = value as { readonly path?: string; readonly id?: string };
     return `(actor ${showText(String(path ?? id), budget)})`;
   }
-  if ('_nodes' in value && 'value' in value && 'context' in value)
+  if (hasActiveNodes(value) && 'value' in value && 'context' in value)
     return show({ value: value.value, context: value.context }, depth + 1, budget);
   if (value instanceof Error) return showText(`${value.name}: ${value.message}`, budget);
   if (ArrayBuffer.isView(value)) return `(${value.byteLength} bytes)`;

@@ -1,5 +1,6 @@
 /** The data that the stepper tries when the user has given none, and its notation as JSON. */
 import type { AnyStateMachine } from 'xstate';
+import { hasActiveNodes } from '../../../../supervisor/xstate/internals.ts';
 import { isPlain, standIn, standInPath } from '../../testing/behaviour/stand-in.ts';
 import { firstGuesses } from '../../testing/search/search-machine.ts';
 import type { Visit } from '../../testing/search/steps.ts';
@@ -44,7 +45,7 @@ function mapLeaves(
   const inner = (item: unknown, name = key) => mapLeaves(item, map, name, depth + 1);
   if (depth > DEPTH_MAX) return map(value, key);
   if (Array.isArray(value)) return value.map((item) => inner(item));
-  if (!isPlain(value) || '_nodes' in value) return map(value, key);
+  if (!isPlain(value) || hasActiveNodes(value)) return map(value, key);
   return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, inner(item, name)]));
 }
 

@@ -1,6 +1,7 @@
 /** Replays clicked transitions on a copy of a machine. It starts no actor and runs no effect. */
 import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import {
   captionOf,
   chartOf,
@@ -46,7 +47,7 @@ interface Attempt {
 }
 
 const activeIn = (snapshot?: AnyMachineSnapshot): string[] =>
-  (snapshot?._nodes ?? []).map(({ path }) => path.join('.'));
+  snapshot ? activeNodesOf(snapshot).map(({ path }) => path.join('.')) : [];
 
 /** Finds a clicked transition again. An edit may have renamed its state, or changed the delay that is part of a timer's event. */
 function find(possible: readonly ChartTransition[], id: string): ChartTransition | undefined {

@@ -1,5 +1,6 @@
 /** Continues from the selected steps with stand-ins for data, and overrules the guards that still refuse. */
 import type { AnyMachineSnapshot } from 'xstate';
+import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import { Shape } from '../search/shape.ts';
 import { SourceText, serialize } from '../search/source-text.ts';
 import { hasStandIn, stepsTo, type Step } from './file.ts';
@@ -41,7 +42,9 @@ export class ForcedSearch {
         if (!this.#player.options.values().some(this.#isOpen)) return;
 
         const state = this.#player.play(before).state as AnyMachineSnapshot;
-        for (const [type, transitions] of state._nodes.flatMap((node) => [...node.transitions])) {
+        for (const [type, transitions] of activeNodesOf(state).flatMap((node) => [
+          ...node.transitions,
+        ])) {
           if (
             !triesAll &&
             !transitions.some((transition) => this.#isOpen(this.#player.optionFor(transition)))

@@ -1,6 +1,7 @@
 /** How a file names states, transitions and events. No name has a guard in it, so that harmless edits keep it. */
 import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine, AnyStateNode } from 'xstate';
 import { nodesOf } from '../../../../supervisor/durable/releases/chart.ts';
+import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import { eventLabel, transitionIdOf } from '../../charts/chart.ts';
 import { accepts } from '../search/stimuli.ts';
 
@@ -83,7 +84,9 @@ export function listOptions(machine: AnyStateMachine): Map<string, Option> {
 export function triggersIn(state: AnyMachineSnapshot): Map<string, AnyEventObject> {
   const triggers = new Map<string, AnyEventObject>();
 
-  for (const node of state._nodes.toSorted((a, b) => (a.path.join() < b.path.join() ? -1 : 1))) {
+  for (const node of activeNodesOf(state).toSorted((a, b) =>
+    a.path.join() < b.path.join() ? -1 : 1,
+  )) {
     const ends = node.invoke.flatMap(({ id }) => [
       `xstate.done.actor.${id}`,
       `xstate.error.actor.${id}`,

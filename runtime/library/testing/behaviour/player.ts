@@ -1,5 +1,10 @@
 /** Replays stored steps without effects, and describes what each one does. It never guesses. */
 import type { AnyActorScope, AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
+import {
+  activeNodesOf,
+  setParent,
+  transitionsIn,
+} from '../../../../supervisor/xstate/internals.ts';
 import { transitionIdOf } from '../../charts/chart.ts';
 import { EndlessStep, inertScope } from '../model-coverage.ts';
 import { leavesOf, type AnyModel } from '../model-paths.ts';
@@ -197,7 +202,7 @@ export class Player {
     const scope = inertScope(from, this.#id, (seen) => {
       if (seen.type !== '@xstate.microstep') return;
       if (trace.taken.length > MICROSTEPS_MAX) throw new RangeError('The step never ends.');
-      for (const option of seen._transitions.map((transition) => this.optionFor(transition))) {
+      for (const option of transitionsIn(seen).map((transition) => this.optionFor(transition))) {
         trace.taken.push(option);
         // A choice is forced once, or an eventless transition could repeat forever.
         trace.pending.delete(option.name);
@@ -209,9 +214,7 @@ export class Player {
     Object.assign(scope.system, {
       get: (id: string): unknown => get(id) ?? standIn(`actor ${id}`),
     });
-    Object.assign(scope.self, {
-      _parent: Object.assign(Object.create(scope.self), { id: 'parent' }),
-    });
+    setParent(scope.self, Object.assign(Object.create(scope.self), { id: 'parent' }));
     return { ...scope, actionExecutor: (action) => void trace.actions.push(action) };
   }
 
@@ -224,7 +227,7 @@ export class Player {
     if (!from && state.status === 'error') throw state.error;
 
     const entered = leavesOf(state)
-      .filter((node) => !from?._nodes.includes(node))
+      .filter((node) => !from || !activeNodesOf(from).includes(node))
       .map(nodeName)
       .sort()
       .join(' + ');

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { types } from 'node:util';
+import { hasActiveNodes } from '../../../../supervisor/xstate/internals.ts';
 import { isPlain, standIn, standInPath } from './stand-in.ts';
 
 /** The time of every replay. Like the limits and the wording in this file, it is part of format 1. */
@@ -124,7 +125,7 @@ export class Values {
     if (types.isMap(value)) return `Map(${inner([...value])})`;
     if (types.isSet(value)) return `Set(${inner([...value])})`;
     if (isActor(value)) return this.#lossy(`Actor(${actorName(value)})`);
-    if (Object.hasOwn(object, '_nodes')) return this.#lossy('Snapshot');
+    if (Object.hasOwn(object, 'machine') && hasActiveNodes(object)) return this.#lossy('Snapshot');
     if (Object.hasOwn(object, 'getInitialSnapshot')) return this.#lossy('Logic');
     if (value instanceof URL || types.isRegExp(value)) return this.#lossy(inner(String(value)));
 

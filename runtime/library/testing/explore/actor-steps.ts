@@ -23,6 +23,7 @@ import type { SavedMachine } from '../../../../supervisor/durable/releases/fit.t
 import { restoreClasses } from '../../../../supervisor/durable/stored-errors.ts';
 import { familyOf } from '../../../../supervisor/durable/releases/chart.ts';
 import { pathOfRef } from '../../../../supervisor/durable/stored-refs.ts';
+import { setIdGenerator } from '../../../../supervisor/xstate/internals.ts';
 import { CELL, PathRef, internals } from '../../../../supervisor/xstate/shape.ts';
 import { createTree } from '../../../../supervisor/index.ts';
 import { VirtualClock, settle } from '../virtual-clock.ts';
@@ -207,7 +208,7 @@ export class ActorSteps implements EffectSink {
     const tree = createTree(this.#specOf(logic), { clock, random: RANDOM, journal, inspect });
     // XState's own counter is global, so equal steps would give their children different IDs.
     let ids = 0;
-    internals(tree.actor(this.path)).system._bookId = () => `x:${++ids}`;
+    setIdGenerator(internals(tree.actor(this.path)), () => `x:${++ids}`);
     tree.onReport((report) => {
       const ending = report.type === 'crash' ? report.reason : report;
       if ('cause' in ending) this.#effects.crash ??= ending.cause?.message ?? report.type;

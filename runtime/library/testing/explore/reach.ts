@@ -6,6 +6,7 @@ import {
   recipientOf,
   type Addressed,
 } from '../../../../supervisor/child-path.ts';
+import { transitionsIn } from '../../../../supervisor/xstate/internals.ts';
 import { CELL, internals, isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { childPathOf } from '../../../../supervisor/xstate/child-machines.ts';
 import { familyOf } from '../../../../supervisor/durable/releases/chart.ts';
@@ -42,9 +43,9 @@ export class Reach {
       !/^(xstate|mesh)\./.test(seen.event.type)
     )
       this.#inner.add(this.#labelOf(seen));
-    if (seen.type !== '@xstate.microstep' || seen._transitions.length === 0) return;
+    if (seen.type !== '@xstate.microstep' || transitionsIn(seen).length === 0) return;
     const { machine } = seen.snapshot as AnyMachineSnapshot;
-    this.#coverages.get(machine.config)?.record(seen._transitions.map(transitionIdOf));
+    this.#coverages.get(machine.config)?.record(transitionsIn(seen).map(transitionIdOf));
     this.#handled.add(this.#labelOf(seen));
   }
 

@@ -4,6 +4,7 @@ import { isPromiseLogic } from '../../../../supervisor/calls/call-policy.ts';
 import { REPLY_BUILDERS } from '../../../../supervisor/reply.ts';
 import { nodesOf } from '../../../../supervisor/durable/releases/chart.ts';
 import { fromCallback, fromPromise } from '../../../../supervisor/xstate/five.ts';
+import { parentOf } from '../../../../supervisor/xstate/internals.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { chartError } from '../../charts/errors.ts';
 import { MICROSTEPS_MAX } from '../model-coverage.ts';
@@ -20,8 +21,10 @@ export interface EffectSink {
 
 export { isPromiseLogic };
 
-const addressOf = ({ id, _parent }: AnyActorRef): string =>
-  _parent?._parent ? `${addressOf(_parent)}/${id}` : id;
+function addressOf(actor: Pick<AnyActorRef, 'id'>): string {
+  const parent = parentOf(actor);
+  return parent && parentOf(parent) ? `${addressOf(parent)}/${actor.id}` : actor.id;
+}
 
 /** Built-in actions and `reply` only change state or send events, so they can run. */
 const isCustom = (action: unknown): boolean =>

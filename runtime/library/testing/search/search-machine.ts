@@ -7,6 +7,7 @@
  */
 import type { AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import { transitionIdOf, type ChartTransition } from '../../charts/chart.ts';
 import { isPromiseLogic } from '../explore/stubs.ts';
 import { awaitInvariants, hasAsyncInvariant } from '../invariants.ts';
@@ -126,7 +127,7 @@ export function firstOfEach<Item>(
 const stimuliOf = (visit: Visit): Stimulus[] => pathTo(visit).map(({ stimulus }) => stimulus);
 
 const isIn = (state: AnyMachineSnapshot | undefined, source = ''): boolean =>
-  state?._nodes.some(({ path }) => path.join('.') === source) ?? false;
+  state !== undefined && activeNodesOf(state).some(({ path }) => path.join('.') === source);
 
 /** Whether the step could have taken the transition, had its guards decided otherwise. */
 const isNear = ({ source, event }: ChartTransition, visit: Visit): boolean =>
@@ -301,7 +302,7 @@ class Search {
 
       const reachedBefore = round.covered.size + nodes.size;
       for (const id of taken) round.covered.add(id);
-      for (const node of state._nodes) nodes.add(node);
+      for (const node of activeNodesOf(state)) nodes.add(node);
 
       const key = stateKey(state, model) + [...visit.ended].sort().join();
       steps.cost += key.length / 2_000;
@@ -328,7 +329,7 @@ class Search {
         if (!isWorthIt && !isNew) continue;
 
         const isOpen = (type: string) =>
-          state._nodes.some(({ transitions }) =>
+          activeNodesOf(state).some(({ transitions }) =>
             transitions
               .get(type)
               ?.some((transition) => !round.covered.has(transitionIdOf(transition))),
@@ -494,7 +495,7 @@ function markIfStuck(visit: Visit, covered: ReadonlySet<string>): void {
   const [child, ...others] = Object.values<{ logic?: never } | undefined>(state.children);
   if (!event.type.startsWith('xstate.done.actor.') || others.length > 0) return;
   if (!child?.logic || !isPromiseLogic(child.logic)) return;
-  const all = state._nodes.flatMap(({ transitions }) => [...transitions.values()].flat());
+  const all = activeNodesOf(state).flatMap(({ transitions }) => [...transitions.values()].flat());
   if (all.some(({ eventType }) => !/^xstate\.(done|error)\./.test(eventType))) return;
   const results = all.filter(({ eventType }) => eventType === event.type);
   if (visit.stimulus.guess && !results.every((one) => covered.has(transitionIdOf(one)))) return;

@@ -1,6 +1,7 @@
 /** Takes single steps of a machine without effects, and checks the state that each one reaches. */
 import { types } from 'node:util';
 import type { AnyActor, AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
+import { activeNodesOf, transitionsIn } from '../../../../supervisor/xstate/internals.ts';
 import { transitionIdOf } from '../../charts/chart.ts';
 import { isPromiseLogic } from '../explore/stubs.ts';
 import { EndlessStep, handlerOf, inertScope } from '../model-coverage.ts';
@@ -110,7 +111,8 @@ export class Steps {
     const { state } = visit;
     visit.state = restore(state);
     if (state && spied) learnFromContext(state.context, from?.context);
-    this.cost += 1 + (from?._nodes.length ?? 0) / 12 + size / 30 + visit.taken.length / 3;
+    this.cost +=
+      1 + (from ? activeNodesOf(from).length : 0) / 12 + size / 30 + visit.taken.length / 3;
     return visit;
   }
 
@@ -124,7 +126,7 @@ export class Steps {
   #compute(visit: Visit, from: AnyMachineSnapshot | undefined, isWatched: boolean): void {
     const { event, taken } = visit;
     const scope = inertScope(from, this.#model.id, (seen) => {
-      if (seen.type === '@xstate.microstep') taken.push(...seen._transitions.map(transitionIdOf));
+      if (seen.type === '@xstate.microstep') taken.push(...transitionsIn(seen).map(transitionIdOf));
     });
     scope.actionExecutor = ({ type, params }) => {
       if (type === 'xstate.sendTo') visit.hasSent = true;

@@ -1,6 +1,7 @@
 /** Lists what can be sent to a machine in a state: the user's samples, and guesses for the rest. */
 import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { nodesOf } from '../../../../supervisor/durable/releases/chart.ts';
+import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import { effectName } from '../../charts/chart.ts';
 import { eventsIn, type AnyModel } from '../model-paths.ts';
 import type { Guesser } from './guesser.ts';
@@ -55,9 +56,9 @@ export class Stimuli {
   /** Leaves out the events for which no active state has a transition. */
   in(state: AnyMachineSnapshot, ended: ReadonlySet<string>): Stimulus[] {
     if (state.status !== 'active') return [];
-    const descriptors = state._nodes.flatMap(({ transitions }) => [...transitions.keys()]);
+    const descriptors = activeNodesOf(state).flatMap(({ transitions }) => [...transitions.keys()]);
     const own = eventsIn(state, { ...this.#model, input: undefined, samples: [] });
-    const invoked = state._nodes.flatMap(({ invoke }) => invoke.map(({ id }) => id));
+    const invoked = activeNodesOf(state).flatMap(({ invoke }) => invoke.map(({ id }) => id));
     const spawned = Object.keys(state.children)
       .filter((id) => !invoked.includes(id))
       .flatMap((actorId) =>
@@ -88,8 +89,8 @@ export class Stimuli {
 }
 
 /** The name by which `outputs` and `errors` refer to the actor that sent `event`. */
-export function actorNameOf({ _nodes }: AnyMachineSnapshot, { actorId }: AnyEventObject): string {
-  for (const node of _nodes)
+export function actorNameOf(state: AnyMachineSnapshot, { actorId }: AnyEventObject): string {
+  for (const node of activeNodesOf(state))
     for (const invoked of node.invoke)
       if (invoked.id === actorId) return effectName(invoked) ?? node.key;
   return String(actorId);
