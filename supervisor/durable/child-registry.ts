@@ -247,6 +247,9 @@ export class ChildRegistry {
     entry.spec = child.spec;
     entry.note = { ...(previous ?? noteOf(child)), status };
     this.#persistence.writeNote('child', child.path, entry.note);
+
+    const { warnings } = this.#persistence.host;
+    warnings.storedInput(child.supervisor.path, child.path, entry.note.fields?.['input']);
   }
 
   /** Records that a durable child has reached its final state, in this run or an earlier one. */

@@ -4,10 +4,12 @@ import type { Cell } from '../delivery/cell.ts';
 import { LimitedWarnings } from '../delivery/warnings.ts';
 import type { Logger } from '../ports.ts';
 import { REPLY_BUILDERS } from '../reply.ts';
+import { snapshotOf } from '../xstate/internals.ts';
 import { isMachine, perform, type CustomAction } from '../xstate/shape.ts';
 import type { DurableActor } from './durable-actor.ts';
 import { familyOf } from './releases/chart.ts';
 import { LOST_CLASS, type LossPolicy } from './stored-errors.ts';
+import { secretFieldIn } from './suspect-values.ts';
 import { isPlainObject } from './verbatim.ts';
 
 /** The maximum number of subjects that a tree warns about, once each. */
@@ -79,6 +81,21 @@ export class StorageWarnings {
           `version ${id}`,
           `The \`version\` of the child machine ${id} is ignored. To run \`migrate\`, raise the version of ${logic.id}.`,
         );
+  }
+
+  /** A child machine's snapshot has no `input`, and its stored `origin` omits credentials. */
+  childInput(machine: string, { path, actor }: Cell): void {
+    this.storedInput(machine, path, (snapshotOf(actor) as { input?: unknown }).input);
+  }
+
+  /** Warns once for each `owner` and field, however many of its children have that field. */
+  storedInput(owner: string, path: string, input: unknown): void {
+    const field = secretFieldIn(input);
+    if (field !== undefined)
+      this.once(
+        `secret ${owner} ${field}`,
+        `The \`input\` of ${path} is stored unencrypted, including its field ${JSON.stringify(field)}. Read a secret inside the promise that needs it, or from a closure.`,
+      );
   }
 
   newFields(path: string, problems: readonly string[]): void {
