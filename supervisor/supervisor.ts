@@ -335,7 +335,7 @@ export class Supervisor {
     if (reason.type === 'error') reports.recordError(child.path, reason.cause);
     reports.report(child, isAbnormal(reason) ? 'crash' : 'exit', () => ({
       reason: exitReasonJson(child.path, reason),
-      willRestart: willRestart && !child.durable?.hasFailedCall,
+      willRestart: willRestart && child.durable?.life.source !== 'call',
       ...('childPath' in reason && { childPath: reason.childPath }),
       ...stackOf(causeOf(reason)),
     }));

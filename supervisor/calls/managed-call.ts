@@ -191,7 +191,7 @@ class ManagedCall {
   #afterCommit(scope: AnyActorScope, run: () => void): void {
     const { durable } = this.#child;
     if (!durable) return scope.defer(run);
-    durable.defer(this.#cell, run);
+    durable.effects.defer(this.#cell, 'start of', this.#name, run);
     this.#tree.persistence?.markChanged(durable, true);
   }
 
@@ -326,8 +326,7 @@ function suspendIfSettled({ durable, path, supervisor }: Child, top: Cell): void
 
   const { name, attempt, error } = failed;
   const message = `The call ${name} of ${path} failed in attempt ${attempt}: ${error}`;
-  durable.hasFailedCall = true;
-  durable.suspensionReason = `its call ${name} has failed`;
+  durable.life.source = 'call';
   // The result of another call may be unread.
   durable.changed();
   supervisor.scope.persistence?.markChanged(durable, true);

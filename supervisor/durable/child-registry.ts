@@ -283,7 +283,7 @@ export class ChildRegistry {
     const note: EndedNote = {
       atMs: this.#persistence.clock.now(),
       ids,
-      typeHashes: child.durable?.typeHashesOf(ids),
+      typeHashes: child.durable?.commit.typeHashesOf(ids),
       isFinished: entry?.isFinished ?? false,
     };
     this.#persistence.writeNote('ended', path, note);

@@ -1,5 +1,6 @@
 import { codeOf, errorsOf } from '../../machines/kernel/coded-error.ts';
 import type { ExitReason } from '../exit-reason.ts';
+import type { FailureSource } from './failure.ts';
 
 /** The errors of durable actors and the journal, by code. */
 export const JOURNAL_ERRORS = {
@@ -121,9 +122,12 @@ export const operationRefused = (path: string, why: string, hint?: string): Erro
     ...(hint && { hint }),
   });
 
-/** Whether the journal caused the exit, for example on a full disk. That is not the actor's fault. */
-export const isJournalDown = (reason: ExitReason): boolean =>
-  reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_UNAVAILABLE';
+/** Returns the source of a failure that its error identifies. Only a start can find that a record does not fit. */
+export function sourceInExit(reason: ExitReason, isStart: boolean): FailureSource | undefined {
+  if (isStart && isStateIncompatible(reason)) return 'misfit';
+  const isDown = reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_UNAVAILABLE';
+  return isDown ? 'store' : undefined;
+}
 
 /** Whether the actor failed to start because its saved state is damaged or incompatible. */
 export const isStateIncompatible = (reason: ExitReason): boolean =>

@@ -59,7 +59,11 @@ export interface DurableRecord {
   readonly readyIn?: StateValue | undefined;
   /** The latest steps, oldest first, if `resume.history` is set. */
   readonly history?: readonly SavedStep[] | undefined;
+  /** For each promise or timer that finished during a shutdown, its messages. See `repeated-work.ts`. */
+  readonly sent?: Readonly<Record<string, SentMessage[]>> | undefined;
 }
+
+export type SentMessage = readonly [position: number, workAndRecipientAndType: string];
 
 export type SavedStep = readonly [atMs: number, event: string, state: string];
 

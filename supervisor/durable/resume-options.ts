@@ -90,14 +90,16 @@ export interface ResumeOptions {
   readonly errors?: readonly (abstract new (...args: never[]) => Error)[];
 }
 
-export const onMisfitOf = ({ onMisfit, beginAnew, remember }: ResumeOptions): 'hold' | 'fresh' =>
+export const onMisfitOf = ({
+  onMisfit,
+  beginAnew,
+  remember,
+}: Partial<ResumeOptions>): 'hold' | 'fresh' =>
   (onMisfit ? onMisfit === 'fresh' : beginAnew || remember === false) ? 'fresh' : 'hold';
 
 /** Whether the actor keeps its state after an ambiguous change, because the default would reset it. */
 export const isLenient = ({ onMisfit, remember }: Partial<ResumeOptions>): boolean =>
   onMisfit === undefined && remember === false;
 
-/** Without `failuresMax`, an actor is suspended after this many consecutive crashes right after resuming. */
-export const RESUME_FAILURES_MAX_DEFAULT = 3;
 /** If an incarnation lives this long, a crash is not blamed on its snapshot. */
 export const RESUME_SETTLED_MS = 10_000;

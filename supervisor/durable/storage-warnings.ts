@@ -3,9 +3,8 @@ import type { Clock } from '../../machines/kernel/clock.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { LimitedWarnings } from '../delivery/warnings.ts';
 import type { Logger } from '../ports.ts';
-import { REPLY_BUILDERS } from '../reply.ts';
 import { snapshotOf } from '../xstate/internals.ts';
-import { isMachine, perform, type CustomAction } from '../xstate/shape.ts';
+import { isMachine, type CustomAction } from '../xstate/shape.ts';
 import type { DurableActor } from './durable-actor.ts';
 import { familyOf } from './releases/chart.ts';
 import { LOST_CLASS, type LossPolicy } from './stored-errors.ts';
@@ -112,61 +111,45 @@ export class StorageWarnings {
   }
 }
 
-/** Comparing around each action gives an exact warning, but makes a step about a third slower. */
-const RUNS_CHECKED = 100;
-/** With a large context, these comparisons end sooner: after this many keys and values. */
-const DETAILS_CHECKED = 200_000;
-/** The limit per process, for programs that generate the names of their actions. */
-const ACTIONS_MAX = 10_000;
+/** The fields that only an action's own context has are compared up to about this many keys and values. */
+const OLDER_DETAILS_MAX = 64;
 /** Deeper nesting is treated as a cycle. */
 const DEPTH_MAX = 200;
 
-interface CheckBudget {
-  detailsLeft: number;
-}
-
-const TRUSTED: CheckBudget = { detailsLeft: 0 };
-const byFunction = new WeakMap<object, CheckBudget>();
-/** `enqueueActions` can create new functions in every step, but their source stays the same. */
-const bySource = new Map<string, CheckBudget>();
-
-function budgetOf(type: string, exec: NonNullable<CustomAction['exec']>): CheckBudget {
-  const known = byFunction.get(exec);
-  if (known) return known;
-
-  const source = `${type} ${exec.toString()}`;
-  if (!bySource.has(source) && bySource.size < ACTIONS_MAX)
-    bySource.set(source, { detailsLeft: DETAILS_CHECKED });
-  const budget = bySource.get(source) ?? TRUSTED;
-  byFunction.set(exec, budget);
-  return budget;
-}
-
 /** Detects whether some actions change the `context` of a snapshot, or of their arguments, in place. */
 export class WatchedContext {
-  readonly actions: string[];
+  readonly actions: Set<string>;
   /** The number of keys and values at any depth. */
-  size = 0;
+  #size = 0;
   readonly #actor: DurableActor;
   readonly #context: unknown;
+  /** A newer context that is watched too. The fields that it shares are not searched. */
+  readonly #newer: Record<string, unknown> | undefined;
   /** The first scan lists the keys and values, and the second compares them. */
   readonly #details: unknown[] = [];
   #isChanged = false;
 
-  constructor(actor: DurableActor, holder: unknown, firstAction: string) {
+  constructor(actor: DurableActor, holder: unknown, firstAction: string, newer?: unknown) {
     this.#actor = actor;
-    this.#context = (holder as { context?: unknown } | undefined)?.context;
-    this.actions = [firstAction];
+    this.#context = contextOf(holder);
+    this.#newer = newer as Record<string, unknown> | undefined;
+    this.actions = new Set([firstAction]);
     this.#scan();
+  }
+
+  /** Returns undefined if the action has the snapshot's context. */
+  static ofOlder(actor: DurableActor, { info, type }: CustomAction, snapshot: unknown) {
+    const newer = contextOf(snapshot);
+    return contextOf(info) === newer ? undefined : new WatchedContext(actor, info, type, newer);
   }
 
   /** Returns true, and warns, if the context has changed. */
   checkForChange(): boolean {
-    const sizeBefore = this.size;
+    const sizeBefore = this.#size;
     this.#scan();
-    if (this.size === sizeBefore && !this.#isChanged) return false;
+    if (this.#size === sizeBefore && !this.#isChanged) return false;
 
-    const suspects = [...new Set(this.actions)].join('" or "');
+    const suspects = [...this.actions].join('" or "');
     this.#actor.lossPolicy.onLoss?.(`${this.#actor.tag.machine} context`, [
       `some of the changes that the action "${suspects}" makes without \`assign\`, because it runs after the commit`,
     ]);
@@ -174,16 +157,25 @@ export class WatchedContext {
   }
 
   #scan(): void {
-    this.size = 0;
+    this.#size = 0;
     try {
-      this.#visit(this.#context, 0);
+      if (this.#newer) this.#visitOlder(this.#context as Record<string, unknown>, this.#newer);
+      else this.#visit(this.#context, 0);
     } catch {
       // The context cannot be stored, which the next step reports.
     }
   }
 
+  #visitOlder(context: Record<string, unknown>, newer: Record<string, unknown>): void {
+    for (const key in context) {
+      this.#note(key);
+      if (context[key] === newer[key]) this.#note(context[key]);
+      else this.#visit(context[key], 1);
+    }
+  }
+
   #note(detail: unknown): void {
-    const at = this.size++;
+    const at = this.#size++;
     if (at === this.#details.length) this.#details.push(detail);
     else if (detail !== this.#details[at])
       this.#isChanged ||= !Object.is(detail, this.#details[at]);
@@ -196,7 +188,10 @@ export class WatchedContext {
 
   /** Actor refs and the frozen items of parts are not searched. */
   #visitItems(value: object, depth: number): void {
-    if (this.#actor.splitter && Object.isFrozen(value)) return;
+    if (this.#actor.serializer.splitter && Object.isFrozen(value)) return;
+    // This scan runs for each action of a backlog, so it only counts the items of a large collection.
+    if (this.#newer && this.#size + sizeOf(value) > OLDER_DETAILS_MAX)
+      return this.#note(sizeOf(value));
     if (depth > DEPTH_MAX) throw new RangeError('The context is nested too deeply.');
 
     if (Array.isArray(value)) for (const item of value) this.#visit(item, depth);
@@ -214,25 +209,12 @@ export class WatchedContext {
   }
 }
 
-/**
- * Runs an action after its commit. The machine's context is compared once for all the actions of a
- * commit, so that a change in place is stored.
- */
-export function performChecked(actor: DurableActor, cell: Cell, action: CustomAction): void {
-  const { exec, info, type } = action;
-  if (exec === undefined || REPLY_BUILDERS.has(exec)) return perform(action);
+const contextOf = (holder: unknown): unknown =>
+  (holder as { context?: unknown } | undefined)?.context;
 
-  const contexts = (actor.watchedContexts ??= new Map<Cell, WatchedContext>());
-  const current = contexts.get(cell);
-  if (current) current.actions.push(type);
-  else contexts.set(cell, new WatchedContext(actor, cell.actor?.getSnapshot(), type));
-
-  const budget = budgetOf(type, exec);
-  if (budget.detailsLeft <= 0) return perform(action);
-
-  // The action's own context is an older object if an `assign` has followed it.
-  const own = new WatchedContext(actor, info, type);
-  perform(action);
-  budget.detailsLeft -= Math.max(own.size, DETAILS_CHECKED / RUNS_CHECKED);
-  own.checkForChange();
-}
+const sizeOf = (value: object): number =>
+  Array.isArray(value)
+    ? value.length
+    : value instanceof Map || value instanceof Set
+      ? value.size
+      : 0;

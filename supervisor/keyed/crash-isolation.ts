@@ -5,6 +5,7 @@
  * died. Suspects with the same count start in groups, so each death leaves fewer of them, and the
  * one that is finally suspended was running alone.
  */
+import { DEATHS_MAX, decide } from '../durable/failure.ts';
 import type { Commits } from './commits.ts';
 import { REMIND_MS, type ClusterScope } from './loop.ts';
 import { RELEASED, type Attempt, type Target } from './admin/operations-store.ts';
@@ -12,11 +13,10 @@ import type { Slot } from './store.ts';
 
 /**
  * The longest that a suspect waits, by the number of starts that it did not survive. With a lease of
- * ten seconds, every actor runs within a minute.
+ * ten seconds, every actor runs within a minute. There is one entry for each of `DEATHS_MAX`.
  */
 const WAIT_MS = [0, 3000, 8000, 48_000];
-export const ATTEMPTS_MAX = WAIT_MS.length;
-const LAST_LEVEL = ATTEMPTS_MAX - 1;
+const LAST_LEVEL = DEATHS_MAX - 1;
 /** A trial lasts this many times as long as the suspect was last seen running, within the limits. */
 const TRIAL_FACTOR = 3;
 const TRIAL_MS_MIN = 1000;
@@ -94,7 +94,8 @@ export class CrashIsolation<Actor extends Target> {
   classify(actor: Actor): 'runs' | 'waits' | 'crashes' {
     const { clock, store, watchExit } = this.#scope;
     const level = this.#attempts.get(actor.path)?.attempts ?? 0;
-    if (level >= ATTEMPTS_MAX) return 'crashes';
+    const { action } = decide({ source: 'process', isKeyed: true, options: {}, repeats: level });
+    if (action === 'suspend') return 'crashes';
     const isInherited =
       this.#inherited.has(actor.slot) && clock.monotonicNow() < this.#inheritedUntilMs;
     if (level === 0 && !isInherited) return 'runs';

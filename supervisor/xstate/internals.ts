@@ -22,6 +22,10 @@ export const parentOf = (actor: unknown) => (actor as Actor)._parent as Actor | 
 export const setParent = <Child extends object>(child: Child, parent: object): Child =>
   Object.assign(child, { _parent: parent });
 
+/** Gives an event to XState's own mailbox. */
+export const handleEvent = (actor: unknown, event: EventObject): void =>
+  (actor as Actor)._send(event);
+
 export const processingStatusOf = (actor: unknown): number => (actor as Actor)._processingStatus;
 export const scopeOf = (actor: unknown): unknown => (actor as Actor)._actorScope;
 export const currentEventOf = (actor: unknown): EventObject | undefined =>

@@ -83,7 +83,10 @@ export const hasUnrestorableListener = (child: ActorInternals): boolean =>
   child.observers.size + child.eventListeners.size > 0 &&
   child._processingStatus === NOT_STARTED &&
   child.options.snapshot === undefined &&
-  !declares(internals(child._parent).logic, RESUME_COMMAND);
+  !canListenAgain(child);
+
+export const canListenAgain = (child: ActorInternals): boolean =>
+  declares(internals(child._parent).logic, RESUME_COMMAND);
 
 /** Restores an actor that is only read, and prepares its children as a tree does. */
 export function createCopy(

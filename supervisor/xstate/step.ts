@@ -8,7 +8,7 @@
  * to do something that those events must precede, `catchUp` runs them within it.
  */
 import type { AnyActorRef, EventObject } from 'xstate';
-import type { Cell, Deliver, QueuedEvent } from '../delivery/cell.ts';
+import type { Cell, Deliver, Delivery, QueuedEvent } from '../delivery/cell.ts';
 import { SLICE_EVENTS_MAX, type RunQueue } from '../delivery/run-queue.ts';
 import { invariants } from '../invariants.ts';
 import { descendantsOf } from './child-machines.ts';
@@ -42,7 +42,7 @@ export class Step {
   /** Like `deliver`, in the context of the event's sender, and with errors attributed to the machine. */
   readonly deliverAs: Deliver = (cell, entry) => this.#callAs(cell, this.deliver, entry);
 
-  #callAs(cell: Cell, deliver: Deliver, entry: Parameters<Deliver>[1]): void {
+  #callAs(cell: Cell, deliver: Deliver, entry: Delivery): void {
     const scope = entry.context?.scope;
     if (scope) scope.runInAsyncScope(this.#queue.runAs, this.#queue, cell, deliver, cell, entry);
     else this.#queue.runAs(cell, deliver, cell, entry);
@@ -73,17 +73,17 @@ export class Step {
   }
 
   /** Calls `work`, in which the machine starts or handles an event, and then finishes its queued events. */
-  run<Argument>(
+  run<Input extends Delivery | undefined>(
     cell: Cell,
-    work: (cell: Cell, argument: Argument) => void,
-    argument: Argument,
+    work: (cell: Cell, input: Input) => void,
+    input: Input,
     isActorStart = false,
   ): void {
     const { top: outer, size } = this;
     const older = this.#unfinished;
     const budget = this.#budget;
     const top = cell.parent === undefined ? cell : cell.top;
-    if (top !== outer) this.#begin(top);
+    if (top !== outer) this.#begin(top, cell, input);
 
     const wasBusy = cell.activity === 'busy';
     cell.activity = 'busy';
@@ -91,7 +91,7 @@ export class Step {
     this.#depth++;
     this.size++;
     try {
-      work(cell, argument);
+      work(cell, input);
     } finally {
       this.#depth--;
       if (!wasBusy) this.#leave(cell);
@@ -108,7 +108,8 @@ export class Step {
     }
   }
 
-  #begin(top: Cell): void {
+  #begin(top: Cell, cell: Cell, input: Delivery | undefined): void {
+    top.durability?.beginStep(cell, input);
     this.top = top;
     this.size = 0;
     this.#budget = SLICE_EVENTS_MAX;

@@ -13,12 +13,6 @@ const isProduct = isSourceIn('machines/', 'supervisor/', 'actors/', 'runtime/');
 const ALLOWED = /^supervisor\/(xstate|plans)\//;
 /** Node's TLS sockets have a `_parent` too. */
 const NOT_XSTATE = 'runtime/system/join-sockets.ts';
-/** These files are being rewritten. The list may only shrink. */
-const TEMPORARY_EXCEPTIONS = [
-  /^supervisor\/durable\/(durable-actor|deferred-effects|undo|persistence|policy|resume|suspension|overdue-timers)\.ts$/,
-  /^supervisor\/delivery\//,
-  /^supervisor\/keyed\/(owner|loaded-actor|member)\.ts$/,
-];
 
 /** The name of a member that the node reads, declares or quotes. A variable may have any name. */
 const memberIn = (node: SyntaxNode): string | undefined =>
@@ -28,11 +22,7 @@ const privateNames: Rule = {
   name: "XState's private names appear only in supervisor/xstate/ and supervisor/plans/",
   reason: 'Any release of XState may change them, and a port must have one place to look.',
   check: perFile(
-    (file) =>
-      isProduct(file) &&
-      !ALLOWED.test(file.path) &&
-      file.path !== NOT_XSTATE &&
-      !TEMPORARY_EXCEPTIONS.some((pattern) => pattern.test(file.path)),
+    (file) => isProduct(file) && !ALLOWED.test(file.path) && file.path !== NOT_XSTATE,
     (file, report) => {
       const lines = new Set<number>();
       walk(file.program, (node) => {

@@ -5,7 +5,7 @@
 import { crc32 } from 'node:zlib';
 import type { Clock } from '../../../../machines/kernel/clock.ts';
 import { CodedError, errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import { deletionOf } from '../../../../supervisor/durable/durable-actor.ts';
+import { deletionOf } from '../../../../supervisor/durable/journal.ts';
 import { DurableTree } from '../../../../supervisor/durable/durable-tree.ts';
 import { operationRefused } from '../../../../supervisor/durable/errors.ts';
 import { RECORD_CHARS_MAX } from '../../../../supervisor/durable/journal.ts';

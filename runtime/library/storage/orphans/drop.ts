@@ -1,6 +1,6 @@
 /** Deletes the orphans that the option `drop` names. An interrupted deletion continues at the next start. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { deletionOf } from '../../../../supervisor/durable/durable-actor.ts';
+import { deletionOf } from '../../../../supervisor/durable/journal.ts';
 import { NOTE, recipientIn } from '../../../../supervisor/durable/moved-journal.ts';
 import type { Journal, Logger } from '../../../../supervisor/index.ts';
 import { CLEANED_MAX, SLOTS } from '../../../../supervisor/keyed/store.ts';

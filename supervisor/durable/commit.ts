@@ -1,0 +1,284 @@
+/**
+ * What a durable actor has done that is not yet on disk. Its changes pass through these stages, and
+ * later turns can begin the next commit while one is sealed or being written:
+ *
+ * - clean: nothing has changed.
+ * - dirty: turns have changed the live state, and added their outputs to the open batch.
+ * - sealed: the state is serialized, so a crash no longer affects the batch.
+ * - writing: the journal has the batch. Its receipts and effects are released once that succeeds.
+ */
+import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { codedCause } from '../exit-reason.ts';
+import { invariants } from '../invariants.ts';
+import type { AwaitedEvent } from './acknowledgements.ts';
+import type { DurableActor } from './durable-actor.ts';
+import type { DeferredEffect } from './effects.ts';
+import { EVENT_IDS_MAX, deletionOf, type JournalLetter } from './journal.ts';
+import { outcomeEntry, outcomeIn, type Outcome } from './outcomes.ts';
+import type { LoggedWrite } from './step-log.ts';
+import { typeHashOf } from './type-hash.ts';
+
+/** One actor's share of a commit. */
+export interface Batch {
+  receipts: { readonly awaited: AwaitedEvent; readonly isDuplicate: boolean }[];
+  effects: DeferredEffect[];
+  ids: string[];
+  messages: JournalLetter[];
+  log?: string[];
+  /** Undefined if the record is unchanged. */
+  record: string | null | undefined;
+}
+
+/** What has happened since the state was last sealed. */
+class Dirty {
+  turns = 0;
+  isChanged = false;
+  hasOutsideEvent = false;
+  hasResult = false;
+  /** The error from serializing a message. The sending step fails as if its state were unwritable. */
+  unwritable: unknown = undefined;
+  outcomes: [id: string, outcome: Outcome][] | undefined = undefined;
+}
+
+/** The sizes of the open batch when a turn began. */
+export interface Marks {
+  readonly effects: number;
+  readonly messages: number;
+  readonly outcomes: number;
+}
+
+export class PendingCommit {
+  /** The most recently applied event IDs, oldest first. */
+  ids = new Set<string>();
+  /** The hash of the event type for each of `ids`. */
+  typeHashes: Map<string, number> | undefined = undefined;
+  open = emptyBatch();
+  /** Set if the journal has refused the actor's last step, so that the step's effects never run. */
+  isDiscarded = false;
+  readonly #actor: DurableActor;
+  #dirty: Dirty | undefined = undefined;
+  #sealed = emptyBatch();
+  /** The newest batch with effects that the journal is writing, until those effects have run. */
+  #writing: Batch | undefined = undefined;
+  /** Set if one of several turns left an unwritable state. Sealing after each turn shows which one. */
+  #sealsEachTurn = false;
+
+  constructor(actor: DurableActor) {
+    this.#actor = actor;
+  }
+
+  /** Reading this makes the commit dirty. */
+  get dirty(): Dirty {
+    return (this.#dirty ??= new Dirty());
+  }
+
+  /** Whether an effect waits for a commit that has yet to begin. */
+  get hasUnwrittenEffects(): boolean {
+    return this.open.effects.length + this.#sealed.effects.length > 0;
+  }
+
+  get hasWaitingEffects(): boolean {
+    return this.#writing !== undefined || this.hasUnwrittenEffects;
+  }
+
+  get marks(): Marks {
+    const { effects, messages } = this.open;
+    const outcomes = this.#dirty?.outcomes?.length ?? 0;
+    return { effects: effects.length, messages: messages.length, outcomes };
+  }
+
+  /** Drops what a turn that crashes has added. */
+  truncate({ effects, messages, outcomes }: Marks): void {
+    this.open.effects.splice(effects);
+    this.open.messages.splice(messages);
+    this.#dirty?.outcomes?.splice(outcomes);
+  }
+
+  /** Drops everything since the last seal. */
+  discardOpen(): void {
+    this.open = emptyBatch();
+    this.#dirty = undefined;
+  }
+
+  addTurn(isAwaited: boolean): void {
+    this.dirty.turns++;
+    if (this.#sealsEachTurn) this.seal();
+    this.#actor.persistence.markChanged(this.#actor, isAwaited);
+  }
+
+  addToLog(entries: string[]): void {
+    if (entries.length === 0 || !this.#actor.life.storesSteps) return;
+    this.open.log = joined(this.open.log ?? [], entries);
+    this.dirty.isChanged = true;
+  }
+
+  addId(id: string, type?: string): void {
+    this.open.ids.push(id);
+    // A keyed actor's ID is the number of a stored message, which is never delivered twice.
+    if (this.#actor.persistence.isKeyed) return;
+    this.ids.add(id);
+    if (type !== undefined) (this.typeHashes ??= new Map()).set(id, typeHashOf(type));
+    if (this.ids.size <= EVENT_IDS_MAX) return;
+
+    const oldest = this.ids.values().next().value ?? '';
+    this.ids.delete(oldest);
+    this.typeHashes?.delete(oldest);
+  }
+
+  typeHashesOf(ids: readonly string[]): number[] | undefined {
+    const { typeHashes } = this;
+    return typeHashes && ids.map((id) => typeHashes.get(id) ?? 0);
+  }
+
+  /** Saves the outcome of an event, unless the event has one or is not applied. */
+  addOutcome(id: string, outcome: Outcome): void {
+    if (!this.#actor.life.storesSteps || outcomeIn(this.ids, id) !== undefined) return;
+    (this.dirty.outcomes ??= []).push([id, outcome]);
+    this.#actor.changed();
+  }
+
+  /** Serializes the current state. */
+  seal(): void {
+    const dirty = this.#dirty;
+    // Reset this first, because a failure below crashes the actor, and a crash seals again.
+    this.#dirty = undefined;
+    if (dirty?.outcomes) this.#sealOutcomes(dirty.outcomes);
+
+    // An empty batch stays open, because replacing it is a large part of starting an actor.
+    const open = isEmpty(this.open) ? undefined : this.open;
+    if (open) this.open = emptyBatch();
+
+    try {
+      if (dirty?.unwritable) throw dirty.unwritable;
+      const record = dirty?.isChanged ? this.#actor.serializer.record() : undefined;
+      if (record !== undefined) this.#sealed.record = record;
+      if (record !== undefined && dirty?.hasResult) this.#actor.refusals = 0;
+    } catch (error) {
+      this.#refuse(dirty as Dirty, open ?? emptyBatch(), error);
+      return;
+    }
+    if (open) append(this.#sealed, open);
+  }
+
+  /** Only the first outcome of each event counts. */
+  #sealOutcomes(outcomes: NonNullable<Dirty['outcomes']>): void {
+    for (const [id, outcome] of new Map(outcomes.toReversed())) {
+      if (!this.ids.has(id)) continue;
+      const typeHash = this.typeHashes?.get(id) ?? 0;
+      this.addId(outcomeEntry(id, outcome, typeHash, this.#actor.messagePolicy));
+    }
+  }
+
+  #refuse({ turns, hasOutsideEvent, hasResult }: Dirty, open: Batch, error: unknown): void {
+    const { life } = this.#actor;
+    if (hasResult || (turns > 0 && !hasOutsideEvent)) life.source = 'unstorable';
+    else if (hasOutsideEvent) life.source ??= 'outside';
+
+    this.#sealsEachTurn = turns > 1;
+    this.#sealed.receipts.push(...this.#fail(open, error, turns > 1));
+  }
+
+  /** Lets `edit` change the newest record. An older one would undo steps whose effects have already run. */
+  editRecord(edit: (text: string) => string): void {
+    const { record: text = this.#actor.life.stored } = this.#sealed;
+    if (!text) return;
+    this.#sealed.record = edit(text);
+    this.#actor.persistence.markChanged(this.#actor, true);
+  }
+
+  /** Seals the changes, and adds their writes: the record, the messages sent and the messages handled. */
+  beginWrite(writes: LoggedWrite[]): Batch {
+    const { path, life, serializer, turns } = this.#actor;
+    invariants.check(!turns.isOpen, 'A commit begins within a turn.', path);
+    this.seal();
+    const batch = this.#takeSealed();
+    const { record, ids, messages: letters, effects, receipts, log } = batch;
+    if (receipts.length > 0 && !life.writeError) this.#sealsEachTurn = false;
+    if (effects.length > 0) this.#writing = batch;
+
+    if (record !== undefined) {
+      if (life.isResumed) life.stored = record;
+      const typeHashes = this.typeHashesOf(ids);
+      const write = typeHashes ? { path, record, ids, typeHashes } : { path, record, ids };
+      const split = serializer.serializedAs(record)?.split;
+      if (log || split) writes.push({ ...write, letters, log, split });
+      else writes.push(letters.length > 0 ? { ...write, letters } : write);
+    }
+    for (const { write } of effects) if (write) writes.push(write);
+    for (const { awaited } of receipts)
+      if (awaited.storedMessage) writes.push(deletionOf(awaited.storedMessage.note));
+    return batch;
+  }
+
+  #takeSealed(): Batch {
+    const batch = this.#sealed;
+    this.#sealed = emptyBatch();
+    return batch;
+  }
+
+  /** Runs the effects of a batch that is on disk. */
+  release(batch: Batch): void {
+    if (batch.effects.length === 0) return;
+    const { effects } = this.#actor;
+    if (!this.isDiscarded) for (const effect of batch.effects) effects.run(effect);
+    if (this.#writing === batch) this.#writing = undefined;
+    effects.afterBatch();
+  }
+
+  /** Discards a batch that could not be written, and notifies its waiters. */
+  abandon(batch: Batch, error: unknown): void {
+    if (this.#writing === batch) this.#writing = undefined;
+    // Later changes depend on the batch, so they are discarded too.
+    append(batch, this.#takeSealed());
+    append(batch, this.open);
+    this.discardOpen();
+    this.#actor.life.stored = undefined;
+    for (const { awaited } of this.#fail(batch, error, true))
+      awaited.resolve({ isDuplicate: true });
+  }
+
+  /** Crashes the actor. Returns the receipts that remain valid: those for IDs applied before this batch. */
+  #fail({ receipts, ids }: Batch, error: unknown, keepsMessages: boolean): Batch['receipts'] {
+    const { path, life, persistence } = this.#actor;
+    for (const id of ids) this.ids.delete(id);
+    const coded = error instanceof CodedError ? error : codedCause(path, error);
+    life.writeError = coded;
+
+    const valid: Batch['receipts'] = [];
+    for (const { awaited, isDuplicate } of receipts)
+      if (isDuplicate && this.ids.has(awaited.id ?? '')) valid.push({ awaited, isDuplicate });
+      else if (awaited.storedMessage && keepsMessages) awaited.storedMessage.requeue();
+      else awaited.reject(coded);
+
+    const { cell } = life;
+    if (cell && !cell.exit && life.storesSteps) persistence.host.fail(cell, coded);
+    else persistence.host.reportStrayError(path, coded);
+    return valid;
+  }
+}
+
+const emptyBatch = (): Batch => ({
+  receipts: [],
+  effects: [],
+  ids: [],
+  messages: [],
+  record: undefined,
+});
+
+const isEmpty = ({ receipts, effects, ids, messages, log }: Batch): boolean =>
+  !log && receipts.length + effects.length + ids.length + messages.length === 0;
+
+/** Moves the contents of `later` to `batch`. `later` must not be used afterwards. */
+function append(batch: Batch, later: Batch): void {
+  batch.receipts = joined(batch.receipts, later.receipts);
+  batch.effects = joined(batch.effects, later.effects);
+  batch.ids = joined(batch.ids, later.ids);
+  batch.messages = joined(batch.messages, later.messages);
+  if (later.log) batch.log = joined(batch.log ?? [], later.log);
+}
+
+function joined<Item>(items: Item[], later: Item[]): Item[] {
+  if (items.length === 0) return later;
+  for (const item of later) items.push(item);
+  return items;
+}

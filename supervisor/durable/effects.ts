@@ -1,0 +1,217 @@
+/**
+ * Runs a durable actor's effects after their commit, when XState would have run them within the step.
+ * An action still sees the end of its own step. Where the delay changes a result, the tree warns.
+ */
+import type { EventObject, Snapshot } from 'xstate';
+import type { Cell } from '../delivery/cell.ts';
+import { invariants } from '../invariants.ts';
+import { REPLY_BUILDERS } from '../reply.ts';
+import { snapshotOf } from '../xstate/internals.ts';
+import { perform, type CustomAction } from '../xstate/shape.ts';
+import type { DurableActor } from './durable-actor.ts';
+import type { JournalWrite } from './journal.ts';
+import { WatchedContext } from './storage-warnings.ts';
+
+/** A list of the snapshots that later steps have replaced. Only waiting actions keep it alive. */
+interface Change {
+  readonly cell: Cell | undefined;
+  readonly before: Snapshot<unknown> | undefined;
+  next: Change | undefined;
+}
+
+export interface DeferredEffect {
+  /** The actor that fails if the effect throws. */
+  readonly cell: Cell;
+  readonly run: () => void;
+  /** For a message, the journal entry that the commit writes. */
+  readonly write?: JournalWrite;
+  /** Set if the effect runs the user's code. */
+  readonly request?: Request;
+}
+
+interface Request {
+  readonly kind: 'action' | 'listener for' | 'start of';
+  readonly name: string;
+  /** Its place among the events of the actor's machines, as in `Cell.moment`. */
+  readonly moment: number;
+  /** For an action, the end of its step. */
+  readonly end: Change | undefined;
+}
+
+export class Effects {
+  readonly #actor: DurableActor;
+  /** Counts the events that the machines handle, and the effects that they request. */
+  #moment = 0;
+  #running: Request | undefined = undefined;
+  #afterAction: (() => void)[] | undefined = undefined;
+  /** The effects that have sent each queued event, oldest first. */
+  #senders: WeakMap<EventObject, Request[]> | undefined = undefined;
+  /** Set while the step is about an event from an effect. */
+  #late:
+    | { readonly event: EventObject; readonly sender: Request; readonly since: number }
+    | undefined = undefined;
+  #stepEnd: Change | undefined = undefined;
+  #lastChange: Change | undefined = undefined;
+  /** While the actions of a commit run, the contexts that they may change without `assign`. */
+  #watched: Map<Cell, WatchedContext> | undefined = undefined;
+
+  constructor(actor: DurableActor) {
+    this.#actor = actor;
+  }
+
+  get isInAction(): boolean {
+    return this.#running?.kind === 'action';
+  }
+
+  deferAction(cell: Cell, action: CustomAction): void {
+    const { exec, info, type } = action;
+    const buildReply = exec && REPLY_BUILDERS.get(exec);
+    if (!buildReply) return this.defer(cell, 'action', type, () => this.#perform(cell, action));
+
+    // A reply to another process is committed as a message, together with the state that produced it.
+    const { replyTo } = (info as { event: { replyTo?: string } }).event;
+    const isCommitted = replyTo !== undefined && this.#actor.commitsMessagesTo(replyTo);
+    if (isCommitted) this.#actor.commitMessage(cell, replyTo, buildReply(info as never));
+    else this.defer(cell, 'action', type, () => perform(action));
+  }
+
+  /** Runs the user's code after the commit, in the present asynchronous context. */
+  defer(cell: Cell, kind: Request['kind'], name: string, code: () => void): void {
+    const late = this.#late;
+    // The direct reaction to a late event belongs to that event's moment.
+    const moment = late?.since === this.#moment ? late.sender.moment : ++this.#moment;
+    const end = kind === 'action' ? (this.#stepEnd ??= changeOf(undefined)) : undefined;
+    const context = cell.host.capture();
+    const run = context ? () => context.runInAsyncScope(code) : code;
+    this.#actor.addEffect(cell, run, { kind, name, moment, end });
+  }
+
+  run({ cell, run, request }: DeferredEffect): void {
+    const { persistence, turns, path } = this.#actor;
+    invariants.check(!turns.isOpen, 'An effect runs within a turn.', path);
+    const outer = this.#running;
+    this.#running = request;
+    try {
+      persistence.host.run(cell, run);
+      const tasks = this.#afterAction;
+      this.#running = this.#afterAction = undefined;
+      if (tasks) for (const task of tasks) persistence.host.run(cell, task);
+    } catch (error) {
+      this.#running = this.#afterAction = undefined;
+      if (cell.parent && request?.kind === 'action')
+        this.#actor.warn(
+          'throws',
+          `The action "${request.name}" of ${cell.path} threw after the commit, so the rest of its step has already happened. To fail the whole step, throw in a guard or an \`assign\`.`,
+        );
+      if (cell.exit) persistence.host.reportStrayError(cell.path, error);
+      else persistence.host.fail(cell, error);
+    } finally {
+      this.#running = outer;
+    }
+  }
+
+  /** The machine's context is compared once for all the actions of a commit. */
+  #perform(cell: Cell, action: CustomAction): void {
+    const current = snapshotOf(cell.actor);
+    const watched = (this.#watched ??= new Map<Cell, WatchedContext>());
+    if (watched.has(cell)) watched.get(cell)?.actions.add(action.type);
+    else watched.set(cell, new WatchedContext(this.#actor, current, action.type));
+
+    // The action's own context is an older object if an `assign` has followed it.
+    const own = WatchedContext.ofOlder(this.#actor, action, current);
+    perform(action);
+    own?.checkForChange();
+  }
+
+  /** Runs `code` when the running action has returned. */
+  afterAction(code: () => void): void {
+    (this.#afterAction ??= []).push(code);
+  }
+
+  /** Actions run after their commit, so what they change in place needs another one. */
+  afterBatch(): void {
+    const { commit, life, serializer } = this.#actor;
+    if (!commit.hasWaitingEffects) this.#lastChange = this.#stepEnd = undefined;
+
+    const contexts = this.#watched?.values();
+    this.#watched = undefined;
+    if (!contexts?.some((context) => context.checkForChange()) || !life.cell) return;
+    if (serializer.textOf(life.cell) !== undefined) this.#actor.changed();
+  }
+
+  /** Returns the snapshot that the running action sees, if a later step has replaced it. */
+  earlierSnapshotOf(cell: Cell): Snapshot<unknown> | undefined {
+    for (let change = this.#running?.end; change !== undefined; change = change.next)
+      if (change.cell === cell) return change.before;
+    return undefined;
+  }
+
+  /** Calls `code` as if no action were running. */
+  inPresent<Result>(code: () => Result): Result {
+    const running = this.#running;
+    this.#running = undefined;
+    try {
+      return code();
+    } finally {
+      this.#running = running;
+    }
+  }
+
+  /** Called for each input of one of the actor's machines. */
+  posted(event: EventObject): void {
+    if (this.#running === undefined) return;
+    const senders = (this.#senders ??= new WeakMap()).get(event);
+    if (senders) senders.push(this.#running);
+    else this.#senders.set(event, [this.#running]);
+  }
+
+  beginStep(event: EventObject | undefined): void {
+    if (this.#stepEnd !== undefined) this.#append(this.#stepEnd);
+    this.#stepEnd = undefined;
+
+    const sender = event && this.#senders?.get(event)?.shift();
+    this.#late = sender && { event, sender, since: ++this.#moment };
+  }
+
+  /** Called before a machine handles an event. */
+  beforeEvent(cell: Cell): void {
+    this.beforeChange(cell);
+    const late = this.#late;
+    if (late === undefined) {
+      cell.moment = ++this.#moment;
+      return;
+    }
+
+    const { sender, since, event } = late;
+    if (cell.moment > sender.moment && cell.moment < since) this.overtaken(sender, event.type);
+    const isDirect = since === this.#moment && cell.moment !== sender.moment;
+    cell.moment = isDirect ? sender.moment : ++this.#moment;
+  }
+
+  overtaken({ kind, name }: Pick<Request, 'kind' | 'name'>, type: string): void {
+    const remedy =
+      kind === 'start of'
+        ? 'Let the machine keep such events until it is ready for them, or send the event with `raise` on entry.'
+        : 'Use `raise` or `sendTo` instead.';
+    this.#actor.warn(
+      `late ${kind} ${kind === 'action' ? name : ''}`,
+      `In ${this.#actor.path}, the ${kind} "${name}" sent ${type} after the commit, so another event came first. XState would keep their order. ${remedy}`,
+    );
+  }
+
+  /** Called before a machine's snapshot is replaced. */
+  beforeChange(cell: Cell): void {
+    if (this.#lastChange !== undefined) this.#append(changeOf(cell));
+  }
+
+  #append(change: Change): void {
+    if (this.#lastChange !== undefined) this.#lastChange.next = change;
+    this.#lastChange = change;
+  }
+}
+
+const changeOf = (cell: Cell | undefined): Change => ({
+  cell,
+  before: cell && snapshotOf(cell.actor),
+  next: undefined,
+});

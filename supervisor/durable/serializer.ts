@@ -1,0 +1,167 @@
+/** Turns the live state of a durable actor into its record. */
+import { errorMessage } from '../../machines/kernel/coded-error.ts';
+import type { Cell } from '../delivery/cell.ts';
+import { NO_SNAPSHOT_YET } from '../threads/thread-actor.ts';
+import { snapshotOf } from '../xstate/internals.ts';
+import type { DurableActor } from './durable-actor.ts';
+import { journalError, largeRecordHint } from './errors.ts';
+import { RECORD_CHARS_MAX, RECORD_CHARS_WARNED } from './journal.ts';
+import type { Split } from './parts.ts';
+import { toPlainJson } from './plain-json.ts';
+import { RECORD_FORMAT, type DurableRecord } from './record.ts';
+import type { Splitter } from './splitter.ts';
+import type { Conversion } from './stored-refs.ts';
+import { withVerbatim } from './verbatim.ts';
+import { stateOf, storableResult } from './xstate-durable.ts';
+
+/** A serialized record, with what its readers would otherwise have to parse. */
+interface Serialized {
+  readonly text: string;
+  readonly record: DurableRecord;
+  readonly split: Split | undefined;
+}
+
+/** From this length on, `withVerbatim` saves more than it costs. */
+const LARGE_CHARS = 4096;
+/** An actor that is not keyed causes a warning after this many records of RECORD_CHARS_WARNED. */
+const LARGE_WRITES_WARNED = 10;
+
+const FROZEN = /read.only|not extensible|Cannot (delete|redefine) property/;
+const FROZEN_HINT =
+  '`resume.parts` freezes the items of large collections, so replace an item with a changed copy';
+
+export class Serializer {
+  readonly splitter: Splitter | undefined;
+  readonly #actor: DurableActor;
+  /** The last record that was serialized, if the actor is keyed or has parts. */
+  #last: Serialized | undefined = undefined;
+  #isLarge = false;
+  #largeWrites = 0;
+
+  constructor(actor: DurableActor, splitter: Splitter | undefined) {
+    this.#actor = actor;
+    this.splitter = splitter;
+  }
+
+  /** Returns undefined for any but the last serialized record. */
+  serializedAs(text: string | null | undefined): Serialized | undefined {
+    return text === this.#last?.text ? this.#last : undefined;
+  }
+
+  /** Adds a hint to an error that the freezing of parts may have caused. */
+  explainFrozen(error: unknown): void {
+    if (!this.splitter || !(error instanceof TypeError) || !FROZEN.test(error.message)) return;
+    if (!error.message.includes(FROZEN_HINT))
+      Reflect.set(error, 'message', `${error.message}. ${FROZEN_HINT}`);
+  }
+
+  /**
+   * Returns undefined if the stored record stays, and null for a finished actor that keeps none.
+   * Throws if the state cannot be stored.
+   */
+  record(): string | null | undefined {
+    const { life, options, path, undo } = this.#actor;
+    if (!life.storesSteps) return life.repeatedWork?.takeRecord();
+
+    const { cell } = life;
+    const snapshot = cell?.actor && snapshotOf(cell.actor);
+    if (!cell || !snapshot || snapshot.status === 'stopped' || snapshot === NO_SNAPSHOT_YET)
+      return undefined;
+
+    // A process that lacks the paths of child machines cannot read parts either.
+    const splitter = this.splitter && cell.host.hasChildPaths() ? this.splitter : undefined;
+    if (snapshot.status !== 'done') return this.#serialize(cell, splitter);
+    if (options.beginAnew) return null;
+
+    try {
+      // It is stored whole, because cleanup may delete a finished actor's parts at any time.
+      return this.#serialize(cell);
+    } catch (error) {
+      const message = `${path} has finished, but its result is not stored in full. ${errorMessage(error)}`;
+      this.#actor.warn('result', message);
+      // Without a record, the journal still notes that the actor finished.
+      return storableResult(cell, undo, () => this.#serialize(cell)) ?? null;
+    }
+  }
+
+  /** Returns the whole record, or undefined if the state cannot be stored. */
+  textOf(cell: Cell): string | undefined {
+    try {
+      return this.#whole(cell, undefined).text;
+    } catch {
+      // The next step either removes the value that cannot be stored, or fails with this error.
+      return undefined;
+    }
+  }
+
+  #serialize(cell: Cell, splitter?: Splitter): string {
+    const { path, options, persistence } = this.#actor;
+    const serialized =
+      (splitter && this.#inParts(cell, splitter)) ??
+      this.#whole(cell, this.#isLarge ? withVerbatim : undefined);
+    const { text, split } = serialized;
+    if (text.length > RECORD_CHARS_MAX) throw tooLarge(path, text.length);
+    persistence.host.warnings.onStored?.(this.#actor.tag.machine, cell);
+
+    if (persistence.isKeyed || this.splitter) this.#last = serialized;
+    this.#isLarge = text.length > LARGE_CHARS;
+    const isWarned = !persistence.isKeyed && (split?.head ?? text).length > RECORD_CHARS_WARNED;
+    if (isWarned && ++this.#largeWrites === LARGE_WRITES_WARNED)
+      this.#actor.warn(
+        'large',
+        `${path} keeps rewriting more than ${RECORD_CHARS_WARNED} characters. ${largeRecordHint(options)}`,
+      );
+    return text;
+  }
+
+  #inParts(cell: Cell, splitter: Splitter): Serialized | undefined {
+    try {
+      let record: DurableRecord | undefined;
+      const [text, split] = splitter.split((prepare) => {
+        const head = this.#whole(cell, prepare);
+        record = head.record;
+        return head.text;
+      });
+      return record && { text, record, split };
+    } catch {
+      // The caller serializes the whole record, whose error has the right location.
+      return undefined;
+    }
+  }
+
+  #whole(cell: Cell, prepare: Conversion | undefined): Serialized {
+    const actor = this.#actor;
+    const { path, life, tag } = actor;
+    const nowMs = actor.persistence.clock.now();
+    const state = stateOf(cell, path, actor.deadlines, nowMs, actor.turns.unhandled, prepare);
+
+    // Spreads would be slower. JSON omits the fields that are undefined.
+    const record: DurableRecord = {
+      format: RECORD_FORMAT,
+      machine: tag.machine,
+      version: tag.version,
+      savedAtMs: nowMs,
+      snapshot: state.snapshot,
+      release: state.release,
+      waits: state.waits,
+      deadlines: state.deadlines,
+      mail: state.mail,
+      spawned: actor.spawned,
+      failures: life.streak || undefined,
+      history: life.history.length === 0 ? undefined : life.history,
+      hasEventLog: actor.log && true,
+      readyIn: life.readyIn,
+      sent: life.repeatedWork?.stored(),
+    };
+
+    const text = toPlainJson(path, record, state.actorIds, actor.lossPolicy);
+    return { text, record, split: undefined };
+  }
+}
+
+const tooLarge = (path: string, chars: number): Error =>
+  journalError(
+    'MESH_ERR_JOURNAL_SNAPSHOT_TOO_LARGE',
+    `The snapshot of ${path} is ${chars} characters long, and the limit is ${RECORD_CHARS_MAX}.`,
+    { details: { path, found: chars, max: RECORD_CHARS_MAX } },
+  );

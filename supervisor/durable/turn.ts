@@ -1,0 +1,332 @@
+/**
+ * A turn is a durable actor's unit of undo: one queued event, what its machine sends to its children,
+ * and the errors that follow. A step has one or more turns, and the actor is idle between them.
+ */
+import type { ErrorActorEvent, EventObject, Snapshot } from 'xstate';
+import { NO_SUCH_CHILD } from '../child-path.ts';
+import type { Cell } from '../delivery/cell.ts';
+import { isResumeCommand, isStopCommand } from '../delivery/commands.ts';
+import { codedCause } from '../exit-reason.ts';
+import { invariants } from '../invariants.ts';
+import { deliverErrors, failedIdIn, handlesError } from '../xstate/child-errors.ts';
+import { handleEvent, snapshotOf } from '../xstate/internals.ts';
+import { beforeCrash, cellOf, internals, isMachine } from '../xstate/shape.ts';
+import { eventRefused, type AwaitedEvent } from './acknowledgements.ts';
+import type { Marks } from './commit.ts';
+import type { DurableActor } from './durable-actor.ts';
+import type { FailureSource } from './failure.ts';
+import { plainJsonOf } from './plain-json.ts';
+import { stateLabel } from './state-label.ts';
+import { restoreClasses } from './stored-errors.ts';
+import { hasCall, hasState } from './xstate-durable.ts';
+
+/**
+ * What a turn handles. `inner` comes from one of the actor's machines, and `result` from a promise or
+ * machine that has finished. `work` is any other event from or to a promise or callback, or its failure.
+ */
+type Input = 'outside' | 'timer' | 'result' | 'inner' | 'work' | 'resume';
+
+const FAILURE_SOURCES: Readonly<Record<Input, FailureSource>> = {
+  outside: 'outside',
+  timer: 'repeated',
+  result: 'kept',
+  inner: 'kept',
+  work: 'repeated',
+  resume: 'repeated',
+};
+
+interface Turn {
+  readonly input: Input;
+  readonly cell: Cell;
+  readonly source: Cell | undefined;
+  /** Undefined for a failure between turns. */
+  readonly event: EventObject | undefined;
+  readonly marks: Marks;
+  /** Whether the turn changes the record, unless it is undone. */
+  isChange: boolean;
+}
+
+/** Senders choose event types, and must not be able to inflate a record through its history. */
+const TYPE_CHARS_MAX = 200;
+
+export class Turns {
+  readonly #actor: DurableActor;
+  #open: Turn | undefined = undefined;
+  /** While a turn is traced, the ID of the machine that first threw each error. */
+  #culprits: Map<unknown, string> | undefined = undefined;
+
+  constructor(actor: DurableActor) {
+    this.#actor = actor;
+  }
+
+  get isOpen(): boolean {
+    return this.#open !== undefined;
+  }
+
+  /** The open turn's event, if it came from within the actor. A crash does not consume it. */
+  get unhandled(): { readonly cell: Cell; readonly event: EventObject } | undefined {
+    const { cell, source, event, input } = this.#open ?? {};
+    const isKept = cell && source && event && input !== 'timer' && storesEvents(cell);
+    return isKept ? { cell, event } : undefined;
+  }
+
+  /** Gives an event to one of the actor's machines. `source` is set if it is one of them too. */
+  handle(cell: Cell, source: Cell | undefined, event: EventObject): void {
+    const actor = this.#actor;
+    const awaited = actor.persistence.acknowledgements.get(event);
+    // Only these events can have come from storage since the record was loaded.
+    if (awaited || actor.options.errors) restoreClasses(event, actor.lossPolicy);
+    if (this.#open !== undefined) return this.#join(this.#open, cell, source, event);
+    if (awaited && !this.#needsTurn(event, awaited)) return;
+
+    if (isStopCommand(event) && cell === actor.life.cell) actor.beginShutdown(cell);
+    const deadline = source && actor.deadlines.find(source, event);
+    const input = deadline ? 'timer' : inputOf(cell, source, event);
+    if (input === 'result') actor.commit.dirty.hasResult = true;
+
+    const before = snapshotOf(cell.actor);
+    const turn = this.#begin(input, cell, source, event, before);
+    awaited?.onStep?.(takes(before, event), before);
+    actor.log?.before(cell, deadline ? 'timer' : source, event);
+    try {
+      this.#react(cell, event, deadline !== undefined);
+      if (actor.life.cell) this.#deliverErrors();
+    } finally {
+      this.#end(turn);
+    }
+
+    if (deadline) actor.deadlines.remove(source, deadline);
+    this.#handled(turn, event);
+  }
+
+  /** A failure at the start, in an effect or in a callback gets a turn of its own. */
+  failBetweenTurns(cell: Cell, fail?: () => void): void {
+    const turn = this.#begin(
+      'work',
+      cell,
+      undefined,
+      undefined,
+      beforeCrash(snapshotOf(cell.actor)),
+    );
+    try {
+      fail?.();
+      this.#deliverErrors();
+    } finally {
+      this.#end(turn);
+    }
+    if (cell.top.exit?.type === 'error') return;
+
+    const { commit } = this.#actor;
+    commit.dirty.isChanged ||= turn.isChange;
+    commit.addTurn(false);
+  }
+
+  #begin(
+    input: Input,
+    cell: Cell,
+    source: Cell | undefined,
+    event: EventObject | undefined,
+    before: Snapshot<unknown> | undefined,
+  ): Turn {
+    const { commit, undo } = this.#actor;
+    // A callback has no state, but the record must lose the deadline.
+    const isChange =
+      input === 'timer' || (event !== undefined && (hasState(cell) || hasCall(cell)));
+    undo.open(internals(cell.actor), before, internals(cell.top.actor));
+    return (this.#open = { input, cell, source, event, marks: commit.marks, isChange });
+  }
+
+  #end({ marks }: Turn): void {
+    const { undo, log, commit, life, path } = this.#actor;
+    this.#open = undefined;
+    undo.close();
+    const hasError = life.cell !== undefined && life.failedChildren.length > 0;
+    invariants.check(!hasError, "A turn has ended before a child's error was delivered.", path);
+    if (!log) return;
+
+    const { effects, messages } = commit.marks;
+    commit.addToLog(log.after(effects - marks.effects + messages - marks.messages));
+  }
+
+  /** Delivers an event within the open turn. */
+  #join(turn: Turn, cell: Cell, source: Cell | undefined, event: EventObject): void {
+    const { log, undo, deadlines, effects } = this.#actor;
+    log?.before(cell, source, event);
+    undo.keep(internals(cell.actor));
+    turn.isChange ||= hasState(cell);
+
+    // A parent's event belongs to the parent's span and to its entry in the history.
+    if (source !== undefined && source === cell.parent) {
+      effects.beforeEvent(cell);
+      handleEvent(cell.actor, event);
+      return;
+    }
+    const deadline = source && deadlines.find(source, event);
+    this.#react(cell, event, deadline !== undefined);
+    if (deadline) deadlines.remove(source, deadline);
+  }
+
+  #react(cell: Cell, event: EventObject, isTimer: boolean): void {
+    if (this.#actor.persistence.tracer) this.#traced(cell, event, isTimer);
+    else this.#transition(cell, event);
+  }
+
+  #transition(cell: Cell, event: EventObject): void {
+    const { effects, options, life } = this.#actor;
+    effects.beforeEvent(cell);
+    handleEvent(cell.actor, event);
+    if (!options.history || !hasState(cell) || isResumeCommand(event)) return;
+
+    // A machine that only passes an error on has no entry.
+    const isFirst = event === this.#open?.event;
+    if (isFirst || !life.failedChildren.includes(cell)) this.#addToHistory(cell, event);
+  }
+
+  #addToHistory({ top }: Cell, { type }: EventObject): void {
+    const { life, persistence, options, undo } = this.#actor;
+    const { history } = life;
+    const state = stateLabel(snapshotOf(top.actor));
+    history.push([persistence.clock.now(), type.slice(0, TYPE_CHARS_MAX), state]);
+    const dropped = history.splice(0, history.length - (options.history ?? 0));
+    undo.add(() => (history.pop(), history.unshift(...dropped)));
+  }
+
+  /** A timer starts a new trace, as it would after a restart. */
+  #traced(cell: Cell, event: EventObject, isRoot: boolean): void {
+    const { path, tag, persistence, life } = this.#actor;
+    const actor = internals(cell.actor);
+    const isNested = this.#culprits !== undefined;
+    // An error that crashes the actor belongs to the span of its cause.
+    const id = isNested ? failedIdIn(event) : undefined;
+    const isFatal = id !== undefined && !handlesError(actor, id, (event as ErrorActorEvent).error);
+    const isCommand = isResumeCommand(event) || isStopCommand(event);
+    if (isFatal || isCommand || event.type.startsWith('xstate.promise.'))
+      return this.#transition(cell, event);
+
+    const machine = isMachine(actor.logic) ? actor.logic.id : tag.machine;
+    const culprits = (this.#culprits ??= new Map());
+    persistence.tracer?.step({ path, machine, event: event.type, isRoot }, () => {
+      this.#transition(cell, event);
+      if (!isNested && life.cell) this.#deliverErrors();
+
+      const { exit, actor: top } = cell.top;
+      if (exit?.type !== 'error') return { state: stateLabel(snapshotOf(top)) };
+      return { error: exit.cause, machine: culprits.get(exit.cause) };
+    });
+    if (!isNested) this.#culprits = undefined;
+  }
+
+  /** A turn ends only when its errors are handled or have crashed the actor, so none is committed. */
+  #deliverErrors(): void {
+    const { life, deadlines, undo } = this.#actor;
+    if (life.failedChildren.length === 0) return;
+
+    deliverErrors(life.failedChildren, (cell, entry) => {
+      const source = entry.source && cellOf(cell.host, internals(entry.source));
+      // The undo of a timer's event is its deadline.
+      if (!source || !deadlines.find(source, entry.event)) undo.taken(cell, entry);
+      cell.host.deliverEarly(cell, entry);
+    });
+  }
+
+  #handled({ input, isChange }: Turn, event: EventObject): void {
+    const { persistence, commit, life, path } = this.#actor;
+    const awaited = persistence.acknowledgements.take(event);
+    const exit = life.cell?.exit;
+    if (exit?.type === 'error') {
+      commit.truncate({ effects: 0, messages: 0, outcomes: 0 });
+      awaited?.reject(codedCause(path, exit.cause));
+      return;
+    }
+
+    if (isChange) commit.dirty.isChanged = true;
+    if (input === 'outside') {
+      life.streak = undefined;
+      commit.dirty.hasOutsideEvent = true;
+    }
+    if (awaited) {
+      if (awaited.id !== undefined) commit.addId(awaited.id, event.type);
+      commit.open.receipts.push({ awaited, isDuplicate: false });
+    }
+    commit.addTurn(awaited !== undefined);
+  }
+
+  /** Returns false for a duplicate ID, and for an event whose step would not be stored. */
+  #needsTurn(event: EventObject, awaited: AwaitedEvent): boolean {
+    const { persistence, commit, life } = this.#actor;
+    if (!life.storesSteps) {
+      persistence.acknowledgements.refuse(event, 'stopping');
+      return false;
+    }
+    if (awaited.id === undefined || !commit.ids.has(awaited.id)) return true;
+
+    persistence.acknowledgements.take(event);
+    commit.open.receipts.push({ awaited, isDuplicate: true });
+    persistence.markChanged(this.#actor, true);
+    return false;
+  }
+
+  /** Refuses an event for a missing child machine. Returns false if no sender waits for it. */
+  refuse(path: string, event: EventObject): boolean {
+    const { acknowledgements } = this.#actor.persistence;
+    const awaited = acknowledgements.get(event);
+    if (awaited && this.#needsTurn(event, awaited))
+      acknowledgements.take(event)?.reject(eventRefused(path, NO_SUCH_CHILD));
+    return awaited !== undefined;
+  }
+
+  /** Called when the actor or a descendant fails. If the actor does, the whole turn is undone. */
+  crashing(cell: Cell): void {
+    const { life, commit, undo, persistence, serializer } = this.#actor;
+    const actor = internals(cell.actor);
+    const { error } = snapshotOf(actor);
+    serializer.explainFrozen(error);
+    if (this.#culprits?.has(error) === false && isMachine(actor.logic))
+      this.#culprits.set(error, actor.logic.id);
+    if (cell.parent && !cell.top.exit) life.failedChildren.push(cell);
+    if (cell !== life.cell) return;
+
+    const turn = this.#open;
+    if (turn) commit.truncate(turn.marks);
+    undo.run(actor);
+    life.source ??= turn ? FAILURE_SOURCES[turn.input] : 'action';
+
+    // The result is stored as an unread event, so that a restart does not repeat the call. A record
+    // that cannot be written crashes the actor again, and must not be tried again.
+    const keepsResult = turn?.input === 'result' && this.#canKeepResult(cell);
+    if (keepsResult && !life.writeError && plainJsonOf(turn.event) !== undefined)
+      commit.dirty.isChanged = true;
+    this.#actor.markStopping();
+
+    // The restart must not load the record from before the event.
+    if (turn && FAILURE_SOURCES[turn.input] === 'kept') persistence.markChanged(this.#actor, true);
+  }
+
+  /** A bad result crashes every incarnation, which must neither reset the actor nor fail each start of its tree. */
+  #canKeepResult({ owner }: Cell): boolean {
+    const { persistence, options, path } = this.#actor;
+    if (persistence.carries(path)) return true;
+    return options.failuresMax === undefined && owner?.status !== 'starting';
+  }
+}
+
+function inputOf(cell: Cell, source: Cell | undefined, event: EventObject): Input {
+  if (source === undefined) return isResumeCommand(event) ? 'resume' : 'outside';
+  if (!storesEvents(cell)) return 'work';
+  if (event.type.startsWith('xstate.done.actor.')) return 'result';
+  return storesEvents(source) ? 'inner' : 'work';
+}
+
+/** Whether the record keeps the cell's unread events. A promise or callback runs again instead. */
+const storesEvents = ({ actor, parent }: Cell): boolean =>
+  !parent || isMachine(internals(actor).logic);
+
+/** Whether a transition takes the event. Logic that is not a machine takes every event. */
+function takes(snapshot: object, event: EventObject): boolean {
+  try {
+    return (snapshot as { can?(event: EventObject): boolean }).can?.(event) ?? true;
+  } catch {
+    // The same guard throws again in the step, which then fails.
+    return true;
+  }
+}
