@@ -19,6 +19,8 @@ const PARTS_MAX = 12;
 export class StorageWarnings {
   /** Set in a test tree, to warn also of the losses that are harmless in most programs. */
   isStrict = false;
+  /** Set in a test tree, and called whenever an actor's state has been serialized. */
+  onStored: ((machine: string, cell: Cell) => void) | undefined;
   readonly #logger: Logger | undefined;
   readonly #reusedIds: LimitedWarnings;
   readonly #subjects = new Set<string>();

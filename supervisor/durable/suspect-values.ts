@@ -15,10 +15,10 @@ const FIELDS_MAX = 64;
 const VALUES_MAX = 512;
 
 /** A placeholder for the value of a getter, which a search must not call. */
-const GETTER = Symbol('getter');
+export const GETTER = Symbol('getter');
 
 /** Lists the contents of a collection or a plain object. Any other value has none. */
-function* entriesOf(value: unknown): Generator<readonly [key: unknown, inner: unknown]> {
+export function* entriesOf(value: unknown): Generator<readonly [key: unknown, inner: unknown]> {
   if (Array.isArray(value) || value instanceof Map) yield* value.entries();
   else if (value instanceof Set) yield* [...value].entries();
   else if (typeof value === 'object' && value !== null && isPlainObject(value))

@@ -2,7 +2,9 @@
 import { basename } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { AnyStateMachine } from 'xstate';
+import { StorageWarnings } from '../../../supervisor/durable/storage-warnings.ts';
 import { assertCanSupervise } from '../../../supervisor/xstate/shape.ts';
+import { processLogger } from '../../system/process-logger.ts';
 import type { ChartTransition } from '../charts/chart.ts';
 import { chartError } from '../charts/errors.ts';
 import { checkFile, snapshotMode } from './behaviour/check-file.ts';
@@ -16,6 +18,7 @@ import { restorablePaths, restoreAfterEachStep } from './restore-run.ts';
 import { searchMachine, withOpenGuards, type Findings } from './search/search-machine.ts';
 import type { Visit } from './search/steps.ts';
 import { deadTransitions, transitionsOf } from './uncovered.ts';
+import { VirtualClock } from './virtual-clock.ts';
 
 /** One case for the start, and one for each transition that is taken, fails or can never be taken. */
 export function ownTests(
@@ -50,6 +53,7 @@ export function ownTests(
   const dead = deadTransitions(machine);
   const whyUncovered = searchCoverage.whyUncovered();
 
+  const warnings = new StorageWarnings(processLogger, new VirtualClock());
   const cases: ModelTest[] = [];
   const skipped: string[] = [];
   const add = (name: string, visits: readonly Visit[], failure?: Error): void => {
@@ -59,7 +63,8 @@ export function ownTests(
       if (failure) throw failure;
       const [late] = await findings.lateFailures(visits);
       if (late) throw failureOf(late, late.fault?.error);
-      for (const path of restored) await restoreAfterEachStep(machine, path, errors, model.id);
+      for (const path of restored)
+        await restoreAfterEachStep(machine, path, errors, warnings, model.id);
       if (file === undefined) return;
       for (const { taken } of visits) runCoverage.record(taken);
       await runCoverage.write(file);

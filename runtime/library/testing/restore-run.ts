@@ -1,6 +1,7 @@
 /** Runs a path as a durable actor on the real runtime, and kills and restores it after every step. */
 import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { escaped, type Replacer } from '../../../supervisor/durable/placeholders.ts';
+import type { StorageWarnings } from '../../../supervisor/durable/storage-warnings.ts';
 import {
   createTree,
   type ResumeOptions,
@@ -16,6 +17,7 @@ import { keyOf, stateName } from './model-paths.ts';
 import { ModelRun, type Move } from './model-run.ts';
 import { isolateActions, withRealRefs } from './restore-data.ts';
 import { partsOf, pathTo, type Visit } from './search/steps.ts';
+import { warnStrictly } from './strict-warnings.ts';
 import { VirtualClock, settle } from './virtual-clock.ts';
 
 /** The paths of one transition that run: the shortest, the longest, and some between. */
@@ -80,6 +82,7 @@ export async function restoreAfterEachStep(
   machine: AnyStateMachine,
   { path, moves }: Restorable,
   errors: ResumeOptions['errors'],
+  warnings: StorageWarnings,
   id = 'actor',
 ): Promise<void> {
   const calls = new Map<string, PromiseWithResolvers<unknown>>();
@@ -119,10 +122,12 @@ export async function restoreAfterEachStep(
   const newTree = (): Tree => {
     const run = (++runs).toString(16);
     const random = { fraction: () => 0.5, hex: (bytes: number) => run.padStart(2 * bytes, '0') };
-    return createTree(
+    const created = createTree(
       { id: 'test', type: 'supervisor', children: [peer, child] },
       { clock, random, journal, onReport },
     );
+    warnStrictly(created, warnings);
+    return created;
   };
   let tree = newTree();
   const fail = (message: string): Error => failureOf(path[at] as Visit, new Error(message));

@@ -22,6 +22,7 @@ import { checkOptions } from '../../system/check-options.ts';
 import { processLogger, withFallback } from '../../system/process-logger.ts';
 import { openJournal } from '../storage/journal/journal.sqlite.ts';
 import { createThreads } from '../threads/threads.node.ts';
+import { warnStrictly } from './strict-warnings.ts';
 import { VirtualClock, settle } from './virtual-clock.ts';
 
 /** The extra methods of a test tree. */
@@ -89,7 +90,7 @@ export async function startTestTree<const Spec extends TreeSpec>(
   const tree = hasKeyed(root)
     ? await (await import('../storage/keyed/keyed-tree.ts')).openKeyedTree(root, all)
     : new DurableTree(root, all, FEATURES);
-  DurableTree.warnStrictly(tree as DurableTree);
+  warnStrictly(tree);
   tree.onReport((report) => reports.push(report));
   if (own) void tree.ended.then(() => own.journal.close());
   await tree.start();
