@@ -1,5 +1,7 @@
 import { assign, createActor, createMachine, fromPromise, setup } from 'xstate';
 import { describe, expect, it } from 'vitest';
+import { fromPlainJson, toPlainJson } from '../../../supervisor/durable/plain-json.ts';
+import { Storing } from '../../../supervisor/durable/stored-refs.ts';
 import { afterCrash, contextOf, durable, outcomeOf, program } from '../../support/durable-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { typesOf } from '../../support/supervised.ts';
@@ -153,4 +155,12 @@ describe('a durable snapshot', () => {
     await using world = await program(new MemoryJournal(), [durable(holding({ a: undefined }))]);
     expect(world.children()).toEqual(['a:1']);
   });
+});
+
+it('stores what it can of an unread error event, whatever the child has thrown', () => {
+  const actor = createActor(createMachine({}));
+  const event = { type: 'xstate.error.actor.load', error: { status: 503, retry: () => {} } };
+  const text = toPlainJson('a', new Storing(actor, actor).unreadEvent(event));
+
+  expect(fromPlainJson(text)).toEqual({ ...event, error: { status: 503 } });
 });
