@@ -219,8 +219,10 @@ export class PendingCommit {
   /** Runs the effects of a batch that is on disk. */
   release(batch: Batch): void {
     if (batch.effects.length === 0) return;
-    const { effects } = this.#actor;
-    if (!this.isDiscarded) for (const effect of batch.effects) effects.run(effect);
+    const { effects, path } = this.#actor;
+    const isTaken = batch !== this.open && batch !== this.#sealed;
+    invariants.check(isTaken, 'Effects run before their commit.', path);
+    if (!this.isDiscarded) for (const effect of batch.effects.splice(0)) effects.run(effect);
     if (this.#writing === batch) this.#writing = undefined;
     effects.afterBatch();
   }

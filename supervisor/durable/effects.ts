@@ -7,10 +7,11 @@ import type { Cell } from '../delivery/cell.ts';
 import { invariants } from '../invariants.ts';
 import { REPLY_BUILDERS } from '../reply.ts';
 import { snapshotOf } from '../xstate/internals.ts';
-import { perform, type CustomAction } from '../xstate/shape.ts';
+import { internals, perform, type CustomAction } from '../xstate/shape.ts';
+import { mayHandle } from '../xstate/wildcards.ts';
 import type { DurableActor } from './durable-actor.ts';
 import type { JournalWrite } from './journal.ts';
-import { WatchedContext } from './storage-warnings.ts';
+import { WatchedContext, performOnOlder } from './storage-warnings.ts';
 
 /** A list of the snapshots that later steps have replaced. Only waiting actions keep it alive. */
 interface Change {
@@ -112,15 +113,13 @@ export class Effects {
 
   /** The machine's context is compared once for all the actions of a commit. */
   #perform(cell: Cell, action: CustomAction): void {
-    const current = snapshotOf(cell.actor);
-    const watched = (this.#watched ??= new Map<Cell, WatchedContext>());
-    if (watched.has(cell)) watched.get(cell)?.actions.add(action.type);
-    else watched.set(cell, new WatchedContext(this.#actor, current, action.type));
+    const { context } = snapshotOf(cell.actor) as { context?: Record<string, unknown> };
+    const watched = (this.#watched ??= new Map<Cell, WatchedContext>()).get(cell);
+    if (watched) watched.actions.add(action.type);
+    else this.#watched.set(cell, new WatchedContext(this.#actor, context, action.type));
 
-    // The action's own context is an older object if an `assign` has followed it.
-    const own = WatchedContext.ofOlder(this.#actor, action, current);
-    perform(action);
-    own?.checkForChange();
+    if (!context || context === (action.info as { context: unknown }).context) perform(action);
+    else performOnOlder(this.#actor, action, context);
   }
 
   /** Runs `code` when the running action has returned. */
@@ -166,6 +165,7 @@ export class Effects {
   }
 
   beginStep(event: EventObject | undefined): void {
+    if (this.#moment === 0) return;
     if (this.#stepEnd !== undefined) this.#append(this.#stepEnd);
     this.#stepEnd = undefined;
 
@@ -174,8 +174,16 @@ export class Effects {
   }
 
   /** Called before a machine handles an event. */
-  beforeEvent(cell: Cell): void {
+  beforeEvent(cell: Cell, event: EventObject): void {
+    // Until an effect is requested, nothing can be late.
+    if (this.#moment > 0) this.#place(cell, event.type);
+  }
+
+  #place(cell: Cell, type: string): void {
     this.beforeChange(cell);
+    // The place of an event does not matter if the machine always ignores it.
+    if (!mayHandle(internals(cell.actor).logic, type)) return;
+
     const late = this.#late;
     if (late === undefined) {
       cell.moment = ++this.#moment;
@@ -183,12 +191,15 @@ export class Effects {
     }
 
     const { sender, since, event } = late;
-    if (cell.moment > sender.moment && cell.moment < since) this.overtaken(sender, event.type);
+    if (cell.moment > sender.moment && cell.moment < since) this.overtaken(event.type, sender);
     const isDirect = since === this.#moment && cell.moment !== sender.moment;
     cell.moment = isDirect ? sender.moment : ++this.#moment;
   }
 
-  overtaken({ kind, name }: Pick<Request, 'kind' | 'name'>, type: string): void {
+  /** Warns that another event has come before one that an effect has sent. */
+  overtaken(type: string, sender = this.#running): void {
+    if (!sender) return;
+    const { kind, name } = sender;
     const remedy =
       kind === 'start of'
         ? 'Let the machine keep such events until it is ready for them, or send the event with `raise` on entry.'

@@ -1,4 +1,5 @@
 /** One incarnation of a durable actor, from its record to its exit. */
+import type { Snapshot } from 'xstate';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Cell, Timer } from '../delivery/cell.ts';
 import type { FailureSource } from './failure.ts';
@@ -33,6 +34,8 @@ export class Life {
   stored: string | null | undefined;
   /** The state in which this incarnation, or one that it continues, satisfied `ready`. */
   readyIn: DurableRecord['readyIn'];
+  /** A finished actor's snapshot from before its last turn. */
+  beforeFinish: Snapshot<unknown> | undefined = undefined;
   repeatedWork: RepeatedWork | undefined = undefined;
   readonly isResumed: boolean;
   readonly startedAtMs: number;

@@ -9,6 +9,7 @@ import type { Cell } from '../delivery/cell.ts';
 import { descendantsOf } from '../xstate/child-machines.ts';
 import { internals } from '../xstate/shape.ts';
 import type { Deadline, Deadlines } from './deadlines.ts';
+import type { PersistenceHost } from './persistence.ts';
 import { storedJsonOf } from './plain-json.ts';
 import type { DurableRecord, SentMessage } from './record.ts';
 import { hasCall } from './xstate-durable.ts';
@@ -29,6 +30,8 @@ export class RepeatedWork {
   readonly #top: Cell;
   readonly #deadlines: Deadlines;
   readonly #chains = new WeakMap<Work, Chain>();
+  /** The actors that have got a listed message that is not stored. */
+  readonly #recipients = new Set<Cell>();
   /** The latest step, if it belongs to a chain, and the work that was pending before it. */
   #step:
     | { readonly chain: Chain; readonly name: string; readonly before: Map<Work, string> }
@@ -69,15 +72,13 @@ export class RepeatedWork {
     this.#shutdown = { text, sent, isChanged: false };
   }
 
-  /** Returns true if a restored actor will repeat the step that `cause` begins. */
-  beginStep(cause: Work): boolean {
+  beginStep(cause: Work): void {
     this.#endStep();
     const chain = this.#chains.get(cause);
-    if (!chain) return false;
+    if (!chain) return;
 
     const before = this.#pending();
     this.#step = { chain, name: before.get(cause)?.replace(/@[\d.]+$/, '') ?? '', before };
-    return chain.noted !== undefined;
   }
 
   #endStep(): void {
@@ -100,16 +101,26 @@ export class RepeatedWork {
     return at >= 0 && chain.skipped.splice(at, 1).length > 0;
   }
 
+  /** Whether a restored actor will repeat the running step. */
   get isNoting(): boolean {
     return this.#step?.chain.noted !== undefined;
   }
 
   /** Lists a message of the running step in the record. Returns the function that undoes this. */
-  note(path: string, type: string): () => void {
+  note(path: string, type: string, unstoredAt: Cell | undefined): () => void {
+    if (unstoredAt) this.#recipients.add(unstoredAt);
     const { chain, name } = this.#step ?? {};
     chain?.noted?.push([chain.position, `${name} ${path} ${type}`]);
     if (this.#shutdown) this.#shutdown.isChanged = true;
     return () => chain?.noted?.pop();
+  }
+
+  /** Called when the actor exits. Its supervisor may stop a recipient next, and would drop its unread events. */
+  finishDeliveries(host: PersistenceHost): void {
+    for (const cell of this.#recipients)
+      host.run(cell, () => {
+        for (let left = cell.size; left > 0 && cell.size > 0 && !cell.exit; left--) cell.turn(1);
+      });
   }
 
   /** During a shutdown, returns the record if it has new messages. */

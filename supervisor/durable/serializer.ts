@@ -60,7 +60,7 @@ export class Serializer {
    * Throws if the state cannot be stored.
    */
   record(): string | null | undefined {
-    const { life, options, path, undo } = this.#actor;
+    const { life, options, path } = this.#actor;
     if (!life.storesSteps) return life.repeatedWork?.takeRecord();
 
     const { cell } = life;
@@ -80,7 +80,7 @@ export class Serializer {
       const message = `${path} has finished, but its result is not stored in full. ${errorMessage(error)}`;
       this.#actor.warn('result', message);
       // Without a record, the journal still notes that the actor finished.
-      return storableResult(cell, undo, () => this.#serialize(cell)) ?? null;
+      return storableResult(cell, life.beforeFinish, () => this.#serialize(cell)) ?? null;
     }
   }
 

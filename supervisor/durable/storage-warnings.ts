@@ -4,7 +4,7 @@ import type { Cell } from '../delivery/cell.ts';
 import { LimitedWarnings } from '../delivery/warnings.ts';
 import type { Logger } from '../ports.ts';
 import { snapshotOf } from '../xstate/internals.ts';
-import { isMachine, type CustomAction } from '../xstate/shape.ts';
+import { isMachine, perform, type CustomAction } from '../xstate/shape.ts';
 import type { DurableActor } from './durable-actor.ts';
 import { familyOf } from './releases/chart.ts';
 import { LOST_CLASS, type LossPolicy } from './stored-errors.ts';
@@ -113,36 +113,29 @@ export class StorageWarnings {
   }
 }
 
-/** The fields that only an action's own context has are compared up to about this many keys and values. */
+/** Each action of a backlog has an older context, so beyond this many keys and values, only sizes are compared. */
 const OLDER_DETAILS_MAX = 64;
 /** Deeper nesting is treated as a cycle. */
 const DEPTH_MAX = 200;
 
-/** Detects whether some actions change the `context` of a snapshot, or of their arguments, in place. */
+/** Detects whether some actions change a context in place. */
 export class WatchedContext {
   readonly actions: Set<string>;
   /** The number of keys and values at any depth. */
   #size = 0;
   readonly #actor: DurableActor;
   readonly #context: unknown;
-  /** A newer context that is watched too. The fields that it shares are not searched. */
-  readonly #newer: Record<string, unknown> | undefined;
+  readonly #detailsMax: number;
   /** The first scan lists the keys and values, and the second compares them. */
   readonly #details: unknown[] = [];
   #isChanged = false;
 
-  constructor(actor: DurableActor, holder: unknown, firstAction: string, newer?: unknown) {
+  constructor(actor: DurableActor, context: unknown, firstAction: string, detailsMax = Infinity) {
     this.#actor = actor;
-    this.#context = contextOf(holder);
-    this.#newer = newer as Record<string, unknown> | undefined;
+    this.#context = context;
+    this.#detailsMax = detailsMax;
     this.actions = new Set([firstAction]);
     this.#scan();
-  }
-
-  /** Returns undefined if the action has the snapshot's context. */
-  static ofOlder(actor: DurableActor, { info, type }: CustomAction, snapshot: unknown) {
-    const newer = contextOf(snapshot);
-    return contextOf(info) === newer ? undefined : new WatchedContext(actor, info, type, newer);
   }
 
   /** Returns true, and warns, if the context has changed. */
@@ -151,28 +144,16 @@ export class WatchedContext {
     this.#scan();
     if (this.#size === sizeBefore && !this.#isChanged) return false;
 
-    const suspects = [...this.actions].join('" or "');
-    this.#actor.lossPolicy.onLoss?.(`${this.#actor.tag.machine} context`, [
-      `some of the changes that the action "${suspects}" makes without \`assign\`, because it runs after the commit`,
-    ]);
+    warnOfChange(this.#actor, [...this.actions].join('" or "'));
     return true;
   }
 
   #scan(): void {
     this.#size = 0;
     try {
-      if (this.#newer) this.#visitOlder(this.#context as Record<string, unknown>, this.#newer);
-      else this.#visit(this.#context, 0);
+      this.#visit(this.#context, 0);
     } catch {
       // The context cannot be stored, which the next step reports.
-    }
-  }
-
-  #visitOlder(context: Record<string, unknown>, newer: Record<string, unknown>): void {
-    for (const key in context) {
-      this.#note(key);
-      if (context[key] === newer[key]) this.#note(context[key]);
-      else this.#visit(context[key], 1);
     }
   }
 
@@ -191,9 +172,7 @@ export class WatchedContext {
   /** Actor refs and the frozen items of parts are not searched. */
   #visitItems(value: object, depth: number): void {
     if (this.#actor.serializer.splitter && Object.isFrozen(value)) return;
-    // This scan runs for each action of a backlog, so it only counts the items of a large collection.
-    if (this.#newer && this.#size + sizeOf(value) > OLDER_DETAILS_MAX)
-      return this.#note(sizeOf(value));
+    if (this.#size + sizeOf(value) > this.#detailsMax) return this.#note(sizeOf(value));
     if (depth > DEPTH_MAX) throw new RangeError('The context is nested too deeply.');
 
     if (Array.isArray(value)) for (const item of value) this.#visit(item, depth);
@@ -211,8 +190,39 @@ export class WatchedContext {
   }
 }
 
-const contextOf = (holder: unknown): unknown =>
-  (holder as { context?: unknown } | undefined)?.context;
+type Context = Readonly<Record<string, unknown>>;
+
+/**
+ * Runs an action whose own context is an older object, because an `assign` has followed it. The
+ * caller watches the `current` context, and so every field that the two share.
+ */
+export function performOnOlder(actor: DurableActor, action: CustomAction, current: Context): void {
+  const { context } = action.info as { context: Context };
+  const before = { ...context };
+  const replaced: unknown[] = [];
+  let keys = 0;
+  for (const key in before) {
+    keys++;
+    if (typeof before[key] === 'object' && before[key] !== current[key]) replaced.push(before[key]);
+  }
+  const nested =
+    replaced.length > 0 && new WatchedContext(actor, replaced, action.type, OLDER_DETAILS_MAX);
+
+  perform(action);
+
+  let isChanged = false;
+  for (const key in context) {
+    keys--;
+    isChanged ||= !Object.is(context[key], before[key]);
+  }
+  if (isChanged || keys !== 0) warnOfChange(actor, action.type);
+  else if (nested) nested.checkForChange();
+}
+
+const warnOfChange = ({ lossPolicy, tag }: DurableActor, actions: string): void =>
+  lossPolicy.onLoss?.(`${tag.machine} context`, [
+    `some of the changes that the action "${actions}" makes without \`assign\`, because it runs after the commit`,
+  ]);
 
 const sizeOf = (value: object): number =>
   Array.isArray(value)

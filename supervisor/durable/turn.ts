@@ -18,6 +18,7 @@ import type { FailureSource } from './failure.ts';
 import { plainJsonOf } from './plain-json.ts';
 import { stateLabel } from './state-label.ts';
 import { restoreClasses } from './stored-errors.ts';
+import type { Undo } from './undo.ts';
 import { hasCall, hasState } from './xstate-durable.ts';
 
 /**
@@ -35,15 +36,18 @@ const FAILURE_SOURCES: Readonly<Record<Input, FailureSource>> = {
   resume: 'repeated',
 };
 
-interface Turn {
+export interface Turn extends Marks {
   readonly input: Input;
   readonly cell: Cell;
   readonly source: Cell | undefined;
   /** Undefined for a failure between turns. */
   readonly event: EventObject | undefined;
-  readonly marks: Marks;
-  /** Whether the turn changes the record, unless it is undone. */
-  isChange: boolean;
+  /** The snapshots of the cell and of the whole actor before the turn. An actor that is being created has none. */
+  readonly before: Snapshot<unknown> | undefined;
+  readonly topBefore: Snapshot<unknown> | undefined;
+  undoLog: (() => void)[] | undefined;
+  /** Whether the turn has delivered a further event. */
+  hasJoined: boolean;
 }
 
 /** Senders choose event types, and must not be able to inflate a record through its history. */
@@ -51,12 +55,17 @@ const TYPE_CHARS_MAX = 200;
 
 export class Turns {
   readonly #actor: DurableActor;
-  #open: Turn | undefined = undefined;
+  readonly #undo: Undo;
   /** While a turn is traced, the ID of the machine that first threw each error. */
   #culprits: Map<unknown, string> | undefined = undefined;
 
   constructor(actor: DurableActor) {
     this.#actor = actor;
+    this.#undo = actor.undo;
+  }
+
+  get #open(): Turn | undefined {
+    return this.#undo.turn;
   }
 
   get isOpen(): boolean {
@@ -75,13 +84,14 @@ export class Turns {
     const actor = this.#actor;
     const awaited = actor.persistence.acknowledgements.get(event);
     // Only these events can have come from storage since the record was loaded.
-    if (awaited || actor.options.errors) restoreClasses(event, actor.lossPolicy);
+    if (awaited !== undefined || actor.options.errors !== undefined)
+      restoreClasses(event, actor.lossPolicy);
     if (this.#open !== undefined) return this.#join(this.#open, cell, source, event);
-    if (awaited && !this.#needsTurn(event, awaited)) return;
+    if (awaited !== undefined && !this.#needsTurn(event, awaited)) return;
 
     if (isStopCommand(event) && cell === actor.life.cell) actor.beginShutdown(cell);
-    const deadline = source && actor.deadlines.find(source, event);
-    const input = deadline ? 'timer' : inputOf(cell, source, event);
+    const deadline = source === undefined ? undefined : actor.deadlines.find(source, event);
+    const input = deadline !== undefined ? 'timer' : inputOf(cell, source, event);
     if (input === 'result') actor.commit.dirty.hasResult = true;
 
     const before = snapshotOf(cell.actor);
@@ -90,13 +100,13 @@ export class Turns {
     actor.log?.before(cell, deadline ? 'timer' : source, event);
     try {
       this.#react(cell, event, deadline !== undefined);
-      if (actor.life.cell) this.#deliverErrors();
+      if (actor.life.failedChildren.length > 0 && actor.life.cell) this.#deliverErrors();
     } finally {
       this.#end(turn);
     }
 
-    if (deadline) actor.deadlines.remove(source, deadline);
-    this.#handled(turn, event);
+    if (deadline !== undefined) actor.deadlines.remove(source as Cell, deadline);
+    this.#handled(turn, event, awaited !== undefined);
   }
 
   /** A failure at the start, in an effect or in a callback gets a turn of its own. */
@@ -117,7 +127,7 @@ export class Turns {
     if (cell.top.exit?.type === 'error') return;
 
     const { commit } = this.#actor;
-    commit.dirty.isChanged ||= turn.isChange;
+    commit.dirty.isChanged ||= turn.hasJoined;
     commit.addTurn(false);
   }
 
@@ -128,24 +138,34 @@ export class Turns {
     event: EventObject | undefined,
     before: Snapshot<unknown> | undefined,
   ): Turn {
-    const { commit, undo } = this.#actor;
-    // A callback has no state, but the record must lose the deadline.
-    const isChange =
-      input === 'timer' || (event !== undefined && (hasState(cell) || hasCall(cell)));
-    undo.open(internals(cell.actor), before, internals(cell.top.actor));
-    return (this.#open = { input, cell, source, event, marks: commit.marks, isChange });
+    const { effects, messages, outcomes } = this.#actor.commit.marks;
+    const topBefore = cell.parent === undefined ? before : snapshotOf(cell.top.actor);
+    return (this.#undo.turn = {
+      input,
+      cell,
+      source,
+      event,
+      before,
+      topBefore,
+      effects,
+      messages,
+      outcomes,
+      undoLog: undefined,
+      hasJoined: false,
+    });
   }
 
-  #end({ marks }: Turn): void {
-    const { undo, log, commit, life, path } = this.#actor;
-    this.#open = undefined;
-    undo.close();
-    const hasError = life.cell !== undefined && life.failedChildren.length > 0;
-    invariants.check(!hasError, "A turn has ended before a child's error was delivered.", path);
-    if (!log) return;
+  #end(turn: Turn): void {
+    const { log, commit, life, path } = this.#actor;
+    this.#undo.turn = undefined;
+    if (life.cell?.exit?.type === 'normal') life.beforeFinish ??= turn.topBefore;
+
+    if (life.failedChildren.length > 0)
+      invariants.check(!life.cell, "A turn has ended before a child's error was delivered.", path);
+    if (log === undefined) return;
 
     const { effects, messages } = commit.marks;
-    commit.addToLog(log.after(effects - marks.effects + messages - marks.messages));
+    commit.addToLog(log.after(effects - turn.effects + messages - turn.messages));
   }
 
   /** Delivers an event within the open turn. */
@@ -153,11 +173,11 @@ export class Turns {
     const { log, undo, deadlines, effects } = this.#actor;
     log?.before(cell, source, event);
     undo.keep(internals(cell.actor));
-    turn.isChange ||= hasState(cell);
+    turn.hasJoined = true;
 
     // A parent's event belongs to the parent's span and to its entry in the history.
     if (source !== undefined && source === cell.parent) {
-      effects.beforeEvent(cell);
+      effects.beforeEvent(cell, event);
       handleEvent(cell.actor, event);
       return;
     }
@@ -167,26 +187,26 @@ export class Turns {
   }
 
   #react(cell: Cell, event: EventObject, isTimer: boolean): void {
-    if (this.#actor.persistence.tracer) this.#traced(cell, event, isTimer);
+    if (this.#actor.persistence.tracer !== undefined) this.#traced(cell, event, isTimer);
     else this.#transition(cell, event);
   }
 
   #transition(cell: Cell, event: EventObject): void {
-    const { effects, options, life } = this.#actor;
-    effects.beforeEvent(cell);
+    const actor = this.#actor;
+    actor.effects.beforeEvent(cell, event);
     handleEvent(cell.actor, event);
-    if (!options.history || !hasState(cell) || isResumeCommand(event)) return;
-
-    // A machine that only passes an error on has no entry.
-    const isFirst = event === this.#open?.event;
-    if (isFirst || !life.failedChildren.includes(cell)) this.#addToHistory(cell, event);
+    if (actor.options.history) this.#addToHistory(cell, event);
   }
 
-  #addToHistory({ top }: Cell, { type }: EventObject): void {
+  #addToHistory(cell: Cell, event: EventObject): void {
     const { life, persistence, options, undo } = this.#actor;
-    const { history } = life;
-    const state = stateLabel(snapshotOf(top.actor));
-    history.push([persistence.clock.now(), type.slice(0, TYPE_CHARS_MAX), state]);
+    const { history, failedChildren } = life;
+    // A machine that only passes an error on has no entry.
+    const isPassedOn = event !== this.#open?.event && failedChildren.includes(cell);
+    if (isPassedOn || !hasState(cell) || isResumeCommand(event)) return;
+
+    const state = stateLabel(snapshotOf(cell.top.actor));
+    history.push([persistence.clock.now(), event.type.slice(0, TYPE_CHARS_MAX), state]);
     const dropped = history.splice(0, history.length - (options.history ?? 0));
     undo.add(() => (history.pop(), history.unshift(...dropped)));
   }
@@ -219,8 +239,6 @@ export class Turns {
   /** A turn ends only when its errors are handled or have crashed the actor, so none is committed. */
   #deliverErrors(): void {
     const { life, deadlines, undo } = this.#actor;
-    if (life.failedChildren.length === 0) return;
-
     deliverErrors(life.failedChildren, (cell, entry) => {
       const source = entry.source && cellOf(cell.host, internals(entry.source));
       // The undo of a timer's event is its deadline.
@@ -229,9 +247,9 @@ export class Turns {
     });
   }
 
-  #handled({ input, isChange }: Turn, event: EventObject): void {
+  #handled({ input, cell, hasJoined, before }: Turn, event: EventObject, isAwaited: boolean): void {
     const { persistence, commit, life, path } = this.#actor;
-    const awaited = persistence.acknowledgements.take(event);
+    const awaited = isAwaited ? persistence.acknowledgements.take(event) : undefined;
     const exit = life.cell?.exit;
     if (exit?.type === 'error') {
       commit.truncate({ effects: 0, messages: 0, outcomes: 0 });
@@ -239,12 +257,16 @@ export class Turns {
       return;
     }
 
-    if (isChange) commit.dirty.isChanged = true;
+    const { dirty } = commit;
+    // A callback has no state, but the record must lose the deadline.
+    if (hasJoined || input === 'timer' || hasState(cell) || hasCall(cell)) dirty.isChanged = true;
+    if (invariants.isOn && contextIn(before) !== contextIn(snapshotOf(cell.actor)))
+      invariants.check(dirty.isChanged, 'A turn has changed a context, but not the record.', path);
     if (input === 'outside') {
       life.streak = undefined;
-      commit.dirty.hasOutsideEvent = true;
+      dirty.hasOutsideEvent = true;
     }
-    if (awaited) {
+    if (awaited !== undefined) {
       if (awaited.id !== undefined) commit.addId(awaited.id, event.type);
       commit.open.receipts.push({ awaited, isDuplicate: false });
     }
@@ -287,7 +309,7 @@ export class Turns {
     if (cell !== life.cell) return;
 
     const turn = this.#open;
-    if (turn) commit.truncate(turn.marks);
+    if (turn) commit.truncate(turn);
     undo.run(actor);
     life.source ??= turn ? FAILURE_SOURCES[turn.input] : 'action';
 
@@ -320,6 +342,9 @@ function inputOf(cell: Cell, source: Cell | undefined, event: EventObject): Inpu
 /** Whether the record keeps the cell's unread events. A promise or callback runs again instead. */
 const storesEvents = ({ actor, parent }: Cell): boolean =>
   !parent || isMachine(internals(actor).logic);
+
+const contextIn = (snapshot: object | undefined): unknown =>
+  (snapshot as { context?: unknown } | undefined)?.context;
 
 /** Whether a transition takes the event. Logic that is not a machine takes every event. */
 function takes(snapshot: object, event: EventObject): boolean {

@@ -12,10 +12,12 @@ import {
   STOPPED,
   STOP_SIGNAL,
   internals,
+  srcOf,
   startsWork,
   type ActorInternals,
   type CustomAction,
 } from './shape.ts';
+import { mayHandle } from './wildcards.ts';
 
 interface ScopeInternals {
   actionExecutor: (action: CustomAction) => void;
@@ -42,8 +44,7 @@ export function deferEffects({ effects }: DurableActor, cell: Cell): void {
       scope.defer(deferAction.bind(undefined, action));
     else deferAction(action);
   };
-  if (!cell.owner && startsWork(actor))
-    deferStart(cell, actor, (start) => effects.defer(cell, 'start of', actor.id, start));
+  if (!cell.owner && startsWork(actor)) deferStart(cell, actor);
 
   const ref = actor as unknown as Record<'getSnapshot' | 'subscribe' | 'on', unknown>;
   ref.getSnapshot = getSnapshot;
@@ -107,7 +108,7 @@ export function watchExit(durable: DurableActor, cell: Cell): void {
   };
 }
 
-function deferStart(cell: Cell, actor: ActorInternals, defer: (effect: () => void) => void): void {
+function deferStart(cell: Cell, actor: ActorInternals): void {
   const start = actor.start.bind(actor);
   const send = actor._send.bind(actor);
   actor._send = (event) => {
@@ -116,7 +117,7 @@ function deferStart(cell: Cell, actor: ActorInternals, defer: (effect: () => voi
   };
   actor.start = () => {
     actor.earlyEvents ??= [];
-    defer(() => {
+    durableOf(actor).effects.defer(cell, 'start of', srcOf(actor) ?? actor.id, () => {
       const events = actor.earlyEvents;
       // XState starts a machine's initial children twice.
       if (events === undefined) return;
@@ -138,10 +139,24 @@ function deferStart(cell: Cell, actor: ActorInternals, defer: (effect: () => voi
  */
 function startAndStop(actor: ActorInternals, events: readonly EventObject[]): void {
   const { logic, _snapshot: first } = actor;
-  const scope = actor._actorScope as never;
-  actor._snapshot = { ...first, status: 'stopped' } as Snapshot<unknown>;
-  logic.start?.(first, scope);
-  let snapshot = first;
-  for (const event of [...events, STOP_SIGNAL])
-    snapshot = logic.transition(snapshot, event, scope) as Snapshot<unknown>;
+  const { effects } = durableOf(actor);
+  const _relay = (_: unknown, to: unknown, { type }: EventObject): void => {
+    if (to === actor || mayHandle(internals(to).logic, type)) effects.overtaken(type);
+  };
+  const get = (real: object, key: string): unknown =>
+    key === '_relay' ? _relay : Reflect.get(real, key);
+  const scope = {
+    ...(actor._actorScope as object),
+    system: new Proxy(actor.system, { get }),
+  } as never;
+
+  if (actor._syncSnapshot) effects.overtaken('its first snapshot');
+  try {
+    logic.start?.(first, scope);
+    let snapshot = first;
+    for (const event of [...events, STOP_SIGNAL])
+      snapshot = logic.transition(snapshot, event, scope) as Snapshot<unknown>;
+  } finally {
+    actor._snapshot = { ...first, status: 'stopped' } as Snapshot<unknown>;
+  }
 }

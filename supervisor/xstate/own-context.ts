@@ -3,6 +3,7 @@
  * `push` in one actor would be stored in the records of the others.
  */
 import { StateMachine, type AnyMachineSnapshot, type AnyStateMachine, type Snapshot } from 'xstate';
+import type { Plans } from './adapter.ts';
 import { isMachine, type ActorInternals } from './shape.ts';
 
 interface Starting extends ActorInternals {
@@ -25,7 +26,10 @@ export function copyOfData<Value>(value: Value, copies = new Map<unknown, unknow
   for (const key of Reflect.ownKeys(value)) {
     const field = Object.getOwnPropertyDescriptor(value, key) as PropertyDescriptor;
     if ('value' in field) field.value = inner(field.value);
-    Object.defineProperty(copy, key, field);
+    // An assignment is several times as fast.
+    if (field.writable && field.enumerable && field.configurable && !(key in copy))
+      Reflect.set(copy, key, field.value);
+    else Object.defineProperty(copy, key, field);
   }
   return (Object.isExtensible(value) ? copy : Object.preventExtensions(copy)) as Value;
 }
@@ -42,13 +46,30 @@ function emptyLike(value: object): object | undefined {
 
 /**
  * Call this at the beginning of the actor's constructor. Logic that wraps or extends a machine computes its own start.
- * `isOrdinary` is true for a machine that only plans have wrapped.
  */
-export function startWithOwnContext(actor: ActorInternals, isOrdinary = false): void {
+export function startWithOwnContext(actor: ActorInternals, plans: Plans | undefined): void {
   const { logic } = actor;
   if (!isMachine(logic) || typeof logic.config.context !== 'object') return;
-  if (isOrdinary || Object.getPrototypeOf(logic) === StateMachine.prototype)
-    (actor as Starting)._initState = initWithOwnContext;
+  if (!plans?.isOrdinaryMachine(logic) && Object.getPrototypeOf(logic) !== StateMachine.prototype)
+    return;
+
+  const shared = plans?.sharedStartOf(logic) as AnyMachineSnapshot | undefined;
+  (actor as Starting)._initState = shared
+    ? initFromShared.bind(actor as Starting, shared)
+    : initWithOwnContext;
+}
+
+function initFromShared(
+  this: Starting,
+  shared: AnyMachineSnapshot,
+  stored?: Snapshot<unknown>,
+): void {
+  if (stored) initWithOwnContext.call(this, stored);
+  else
+    this._snapshot = {
+      ...shared,
+      context: copyOfData(shared.context as unknown),
+    } as AnyMachineSnapshot;
 }
 
 function initWithOwnContext(this: Starting, stored: Snapshot<unknown> | undefined): void {

@@ -17,12 +17,15 @@ import { NOT_STARTED, RUNNING, internals, isMachine, type ActorInternals } from 
 /** Deeper deliveries are queued, before they overflow the stack. */
 const DEPTH_MAX = 64;
 
+/** An event, or a function that starts the machine. */
+type Input = Delivery | (() => unknown);
+
 /** Delivers the steps of one tree's actors. */
 export class Step {
   /** The supervised actor whose step is running. Undefined between steps. */
   top: Cell | undefined = undefined;
   /** The number of events in the running step, or else in the last one. */
-  size = 0;
+  size = 1;
   #budget = 0;
   #depth = 0;
   /** The busy machines that the running code has yet to finish, in XState's order. */
@@ -36,11 +39,10 @@ export class Step {
     this.#handle = handle;
   }
 
-  /** Lets a machine handle an event now. This begins a step, unless the machine's actor is in one. */
-  readonly deliver: Deliver = (cell, entry) => this.run(cell, this.#handle, entry);
+  readonly #run: Deliver = (cell, entry) => this.run(cell, entry);
 
-  /** Like `deliver`, in the context of the event's sender, and with errors attributed to the machine. */
-  readonly deliverAs: Deliver = (cell, entry) => this.#callAs(cell, this.deliver, entry);
+  /** Like `run`, in the context of the event's sender, and with errors attributed to the machine. */
+  readonly deliverAs: Deliver = (cell, entry) => this.#callAs(cell, this.#run, entry);
 
   #callAs(cell: Cell, deliver: Deliver, entry: Delivery): void {
     const scope = entry.context?.scope;
@@ -56,7 +58,7 @@ export class Step {
     const mustQueue = isStarted ? cell.activity === 'busy' : isMachine(actor.logic);
 
     // XState may stop a child right after its parent's event, so that event never waits for a lane.
-    if (!mustQueue && (actor._parent === source || !isStarted)) return this.deliver(cell, entry);
+    if (!mustQueue && (actor._parent === source || !isStarted)) return this.run(cell, entry);
 
     const isIdle = !mustQueue && cell.activity === 'idle' && !cell.hasInner;
     if (isIdle && this.#mayContinue(cell)) return this.deliverAs(cell, entry);
@@ -72,52 +74,72 @@ export class Step {
     return this.#depth < DEPTH_MAX && (durability === undefined || !durability.isInTurn);
   }
 
-  /** Calls `work`, in which the machine starts or handles an event, and then finishes its queued events. */
-  run<Input extends Delivery | undefined>(
-    cell: Cell,
-    work: (cell: Cell, input: Input) => void,
-    input: Input,
-    isActorStart = false,
-  ): void {
-    const { top: outer, size } = this;
-    const older = this.#unfinished;
-    const budget = this.#budget;
+  /** Lets a machine take an input now, and then its queued events. This begins a step, unless its actor is in one. */
+  run(cell: Cell, input: Input): void {
     const top = cell.parent === undefined ? cell : cell.top;
-    if (top !== outer) this.#begin(top, cell, input);
+    if (top === this.top) this.#continue(cell, input);
+    else if (this.top === undefined) this.#begin(top, cell, input);
+    else this.#interrupt(top, cell, input);
+  }
 
+  /** This is the hot path. */
+  #begin(top: Cell, cell: Cell, input: Input): void {
+    const isStart = typeof input === 'function';
+    this.top = top;
+    this.size = 1;
+    this.#budget = SLICE_EVENTS_MAX;
+    cell.activity = 'busy';
+    try {
+      top.durability?.beginStep(cell, isStart ? undefined : input);
+      if (isStart) input();
+      else this.#handle(cell, input);
+    } finally {
+      if (this.#unfinished === undefined && !cell.hasInner) cell.activity = 'idle';
+      else this.#end(cell, isStart);
+      this.top = undefined;
+      if (invariants.isOn) checkEnd(top);
+    }
+  }
+
+  #end(cell: Cell, isStart: boolean): void {
+    (this.#unfinished ??= []).push(cell);
+    // What follows the start is not part of it, and must not make it fail.
+    if (isStart) for (const machine of this.#take()) this.#suspend(machine);
+    else this.#finish(cell);
+  }
+
+  #continue(cell: Cell, input: Input): void {
+    const older = this.#unfinished;
     const wasBusy = cell.activity === 'busy';
     cell.activity = 'busy';
     this.#unfinished = undefined;
     this.#depth++;
     this.size++;
     try {
-      work(cell, input);
+      if (typeof input === 'function') input();
+      else this.#handle(cell, input);
     } finally {
       this.#depth--;
       if (!wasBusy) this.#leave(cell);
-      if (this.#unfinished !== undefined) {
-        // What follows the start is not part of it, and must not make it fail.
-        if (isActorStart) for (const machine of this.#take()) this.#suspend(machine);
-        else if (top !== outer || this.#mayContinue(cell)) this.#finish(cell);
-      }
+      if (this.#unfinished !== undefined && this.#mayContinue(cell)) this.#finish(cell);
       if (older !== undefined) this.#unfinished = [...this.#take(), ...older];
-
-      this.top = outer;
-      if (top !== outer && invariants.isOn) checkEnd(top);
-      if (top !== outer && outer !== undefined) [this.size, this.#budget] = [size, budget];
     }
-  }
-
-  #begin(top: Cell, cell: Cell, input: Delivery | undefined): void {
-    top.durability?.beginStep(cell, input);
-    this.top = top;
-    this.size = 0;
-    this.#budget = SLICE_EVENTS_MAX;
   }
 
   #leave(cell: Cell): void {
     if (cell.hasInner || this.#unfinished !== undefined) (this.#unfinished ??= []).push(cell);
     else cell.activity = 'idle';
+  }
+
+  /** Runs a step of another actor, such as one that an action starts. */
+  #interrupt(top: Cell, cell: Cell, input: Input): void {
+    const outer = [this.top, this.size, this.#budget, this.#unfinished] as const;
+    this.#unfinished = undefined;
+    try {
+      this.#begin(top, cell, input);
+    } finally {
+      [this.top, this.size, this.#budget, this.#unfinished] = outer;
+    }
   }
 
   #take(): Cell[] {
@@ -181,6 +203,8 @@ export class Step {
 function checkEnd(top: Cell): void {
   for (const cell of [top, ...descendantsOf(top)]) {
     const isRunning = internals(cell.actor)?._processingStatus === RUNNING && !top.exit;
+    const kinds = cell.hasInner ? Array.from(cell.unread(), ({ isInner }) => Number(isInner)) : [];
+    invariants.check(!/10+1/.test(kinds.join('')), 'An input is between inner events.', cell.path);
     invariants.check(cell.activity !== 'busy', 'A machine is busy after its step.', cell.path);
     invariants.check(
       !isRunning || !cell.hasInner || cell.isScheduled,

@@ -48,3 +48,18 @@ export function withoutWildcards(machine: AnyActorLogic, deliver: () => void): v
     for (const [node] of nodes) delete node.next;
   }
 }
+
+const handledTypes = new WeakMap<object, ReadonlySet<string> | 'any'>();
+
+/** Returns false only if no state of a machine has a transition for the event. */
+export function mayHandle(logic: AnyActorLogic, type: string): boolean {
+  const { events } = logic as { events?: readonly string[] };
+  if (events === undefined) return true;
+
+  let types = handledTypes.get(events);
+  if (types === undefined) {
+    types = events.some((descriptor) => descriptor.endsWith('*')) ? 'any' : new Set(events);
+    handledTypes.set(events, types);
+  }
+  return types === 'any' || types.has(type) || type.startsWith('xstate.error.');
+}
