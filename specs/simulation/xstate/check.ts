@@ -2,7 +2,7 @@
 import { causeInMessages, causeInProgram, type Layer } from './diagnosis.ts';
 import { comparerOf, type Difference, type Outcome } from './difference.ts';
 import type { FeatureOptions } from './grammar/dice.ts';
-import { childFeaturesOf, featuresOf, generate, textOf, type Program } from './grammar/program.ts';
+import { featuresOf, generate, textOf, type Program } from './grammar/program.ts';
 import { UNSTORABLE_VALUES } from './grammar/values.ts';
 import { MODES, isStored, type Mode, type ModeName } from './modes.ts';
 import { shrink } from './shrink.ts';
@@ -10,7 +10,7 @@ import { shrink } from './shrink.ts';
 export interface Finding {
   readonly seed: number;
   readonly mode: ModeName;
-  /** Undefined if the cause is not in `KNOWN_CAUSES`. */
+  /** Undefined if the cause is not in `known-causes.ts`. */
   readonly cause: string | undefined;
   readonly difference: Difference;
   /** The shrunk program. It is missing if a message of the tree has named the cause. */
@@ -21,6 +21,8 @@ export interface Finding {
 export interface SeedResult {
   readonly outcomes: ReadonlyMap<ModeName, Outcome>;
   readonly findings: readonly Finding[];
+  /** The warnings of the modes that equal XState. */
+  readonly needless: ReadonlyMap<ModeName, readonly string[]>;
 }
 
 /** The manual says that a stored actor refuses what these features make. */
@@ -42,10 +44,10 @@ export function programFor(seed: number, name: ModeName, features: FeatureOption
   });
 }
 
-function comparerFor(program: Program) {
+function comparerFor(program: Program, onEqual?: (warnings: readonly string[]) => void) {
   const features = featuresOf(program);
   const mayBeRefused = UNSTORABLE_FEATURES.some((feature) => features.has(feature));
-  return comparerOf(textOf(program), { mayBeRefused });
+  return comparerOf(textOf(program), { mayBeRefused, onEqual });
 }
 
 /** Groups the modes that have the same program for each seed. */
@@ -57,13 +59,16 @@ async function compareSeed(
   seed: number,
   modes: readonly ModeName[],
   features: FeatureOptions = {},
-): Promise<Map<ModeName, Outcome>> {
+) {
   const outcomes = new Map<ModeName, Outcome>();
+  const needless = new Map<ModeName, readonly string[]>();
   for (const sameModes of modesByProgram(modes)) {
-    const compareIn = comparerFor(programFor(seed, sameModes[0], features));
-    for (const mode of sameModes) outcomes.set(mode, await compareIn(MODES[mode]));
+    let mode: ModeName;
+    const program = programFor(seed, sameModes[0], features);
+    const compareIn = comparerFor(program, (warnings) => needless.set(mode, warnings));
+    for (mode of sameModes) outcomes.set(mode, await compareIn(MODES[mode]));
   }
-  return outcomes;
+  return { outcomes, needless };
 }
 
 /** Tries the program in simpler versions of the mode. A difference that none of them shows needs a restore. */
@@ -101,14 +106,12 @@ async function explain(program: Program, mode: ModeName, original: Difference) {
   const difference = await shrinkTo(program, mode, original);
   const text = textOf(program);
   const features = featuresOf(program);
-  const childFeatures = childFeaturesOf(program);
 
   const cause = causeInProgram({
     ...difference,
     mode: MODES[mode],
     layer: await layerOf(program, MODES[mode]),
     uses: (...names) => names.some((name) => features.has(name)),
-    childUses: (...names) => names.some((name) => childFeatures.has(name)),
   });
   return { cause, difference, text, features: [...features].sort() };
 }
@@ -118,7 +121,7 @@ export async function checkSeed(
   modes: readonly ModeName[],
   features: FeatureOptions = {},
 ): Promise<SeedResult> {
-  const outcomes = await compareSeed(seed, modes, features);
+  const { outcomes, needless } = await compareSeed(seed, modes, features);
 
   // The first mode that shows a difference stands for all that show the same one.
   const findings = new Map<string, Finding>();
@@ -133,7 +136,7 @@ export async function checkSeed(
     });
   }
 
-  return { outcomes, findings: [...findings.values()] };
+  return { outcomes, needless, findings: [...findings.values()] };
 }
 
 export function findingText({ seed, mode, cause, difference, text, features }: Finding): string {

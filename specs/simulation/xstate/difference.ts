@@ -94,7 +94,7 @@ export type Outcome = Difference | 'equal' | 'invalid';
 /** Returns a function that compares the program in any mode. XState runs the program only once. */
 export function comparerOf(
   text: string,
-  { mayBeRefused = false } = {},
+  { mayBeRefused = false, onEqual = (_warnings: readonly string[]): unknown => undefined } = {},
 ): (mode: Mode) => Promise<Outcome> {
   const references = new Map<string, Trace | undefined>();
   async function reference(options: PlayOptions) {
@@ -110,13 +110,14 @@ export function comparerOf(
 
     const actual = await traceInTree(text, mode);
     const difference = firstDifference(expected, actual, mode);
-    if (!difference) return 'equal';
+    const equal = () => (onEqual(actual.at(-1).warnings), 'equal' as const);
+    if (!difference) return equal();
     if (mayBeRefused && difference.kind === 'failed' && isRefusal(difference.actual))
       return { ...difference, kind: 'refused' };
 
     // Events that are sent together may also arrive one by one.
     const spaced = await reference({ ...options, isSpaced: true });
-    return spaced && !firstDifference(spaced, actual, mode) ? 'equal' : difference;
+    return spaced && !firstDifference(spaced, actual, mode) ? equal() : difference;
   };
 }
 

@@ -9,6 +9,7 @@ const FEATURES = [
   'after',
   'always',
   'broadcast',
+  'burst',
   'count',
   'delayedRaise',
   'final',
@@ -24,6 +25,7 @@ const FEATURES = [
   'selfInEvent',
   'sendParent',
   'sendToRef',
+  'sendToSelf',
   'spawn',
   'spawnIntoList',
   'stopChild',
@@ -36,11 +38,8 @@ const FAMILIES: FeatureOptions = {
   without: allFeatures().filter((feature) => ![...FEATURES, 'crash', 'kill'].includes(feature)),
 };
 
-/** The only known causes that these features can show. Both need three levels of actors. */
-const ACCEPTED_CAUSES = new Set(['child-queue-waits', 'stopped-child-is-renamed']);
-
-/** Describes the other differences of a seed's family, whether or not their causes are known. */
+/** Describes every difference of a seed's family. */
 export async function familyDifferences(seed: number, modes: readonly ModeName[]) {
   const { findings } = await checkSeed(seed, modes, FAMILIES);
-  return findings.filter(({ cause }) => !ACCEPTED_CAUSES.has(cause)).map(findingText);
+  return findings.map(findingText);
 }

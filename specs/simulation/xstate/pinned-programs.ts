@@ -1,6 +1,6 @@
 /**
  * A small program for each cause of a difference, past or present. While its cause is in
- * `KNOWN_CAUSES`, the program must differ from XState in its mode. Afterwards, it must not.
+ * `known-causes.ts`, the program must differ from XState in its mode. Afterwards, it must not.
  */
 import type { ModeName } from './modes.ts';
 
@@ -61,7 +61,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       }`,
     script: A,
   },
-  'call-reports-each-attempt': {
+  'calls-are-managed': {
     mode: 'supervised',
     main: `invoke: { src: 'call', ${INPUT}, onSnapshot: { actions: seen('snapshot') } }`,
     script: '{ wait: 30 }',
@@ -71,13 +71,45 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     main: "on: { a: { actions: [({ context }) => { context.n++; }, seen('a')] } }",
     script: A,
   },
-  'action-sees-later-state': {
+  'action-sees-end-of-step': {
     mode: 'durable',
     main: `
       initial: 'before',
       states: {
         before: { on: { a: 'after' } },
         after: { entry: ({ self }) => record('main', self.getSnapshot().value) },
+      }`,
+    script: A,
+  },
+  'effect-is-not-seen-yet': {
+    mode: 'durable',
+    child: "on: { b: { actions: seen('b') } }",
+    main: `
+      entry: ${spawnRef('child')},
+      on: {
+        a: {
+          actions: [
+            ({ context }) => context.ref.send({ type: 'b' }),
+            raise({ type: 'look' }),
+          ],
+        },
+        look: { actions: assign({ peeked: ({ context }) => peek(context.ref) }) },
+      }`,
+    script: A,
+  },
+  'work-sees-later-state': {
+    mode: 'durable',
+    child: "on: { b: { actions: seen('b') } }",
+    main: `
+      entry: ${spawnRef('child')},
+      on: {
+        a: {
+          actions: [
+            spawnChild('callbackWatchesRef', { input: ({ context }) => ({ ref: context.ref }) }),
+            sendTo('k', { type: 'b' }),
+          ],
+        },
+        changed: { actions: seen('changed') },
       }`,
     script: A,
   },

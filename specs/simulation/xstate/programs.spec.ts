@@ -1,38 +1,57 @@
 /** @module-tag slow */
+import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { checkSeed, findingText } from './check.ts';
-import { compare } from './difference.ts';
+import { causeInMessages } from './diagnosis.ts';
+import { compare, type Difference } from './difference.ts';
 import { familyDifferences } from './families.ts';
 import { generate, textOf } from './grammar/program.ts';
-import { KNOWN_CAUSES } from './known-causes.ts';
-import { LOCAL_MODES } from './modes.ts';
+import { ACCEPTED_CAUSES, WARNED_CAUSES } from './known-causes.ts';
+import { LOCAL_MODES, MODES } from './modes.ts';
 import { PINNED_PROGRAMS, pinnedText } from './pinned-programs.ts';
 import { shrink } from './shrink.ts';
 
-/** This number may be lowered, but never raised. */
-const KNOWN_CAUSES_MAX = 20;
+/** These numbers may be lowered, but never raised. */
+const ACCEPTED_CAUSES_MAX = 11;
+const WARNED_CAUSES_MAX = 11;
 
-describe('KNOWN_CAUSES', () => {
+describe('the known causes', () => {
   const pinned = Object.entries(PINNED_PROGRAMS);
-  const known = pinned.filter(([cause]) => cause in KNOWN_CAUSES);
-  const fixed = pinned.filter(([cause]) => !(cause in KNOWN_CAUSES));
+  const known = { ...ACCEPTED_CAUSES, ...WARNED_CAUSES };
+  const accepted = pinned.filter(([cause]) => cause in ACCEPTED_CAUSES);
+  const warned = pinned.filter(([cause]) => cause in WARNED_CAUSES);
+  const fixed = pinned.filter(([cause]) => !(cause in known));
 
-  it('does not grow', () => {
-    expect(Object.keys(KNOWN_CAUSES).length).toBeLessThanOrEqual(KNOWN_CAUSES_MAX);
+  it('do not grow', () => {
+    expect(Object.keys(ACCEPTED_CAUSES).length).toBeLessThanOrEqual(ACCEPTED_CAUSES_MAX);
+    expect(Object.keys(WARNED_CAUSES).length).toBeLessThanOrEqual(WARNED_CAUSES_MAX);
   });
 
-  it('has a pinned program for each cause', () => {
-    expect(Object.keys(PINNED_PROGRAMS)).toEqual(expect.arrayContaining(Object.keys(KNOWN_CAUSES)));
+  it('are in the manual if the tree does not warn of them', () => {
+    const page = new URL('../../../docs/durable-guarantees.md', import.meta.url);
+    const [, section] = readFileSync(page, 'utf8').split(
+      /These differences cause no warning.*\n\n/,
+    );
+    const sentences = section.split('\n\n')[0].split('\n');
+    expect(sentences).toEqual(Object.values(ACCEPTED_CAUSES).map((sentence) => `- ${sentence}`));
   });
 
-  it.each(known)('lists %s, which still occurs', async (_, program) => {
+  it('each have a pinned program', () => {
+    expect(Object.keys(PINNED_PROGRAMS)).toEqual(expect.arrayContaining(Object.keys(known)));
+  });
+
+  it.each(accepted)('include %s, which still occurs', async (_, program) => {
     const outcome = await compare(pinnedText(program), program.mode);
-    expect(outcome, 'If this cause is fixed, delete its line.').toMatchObject({
-      kind: expect.stringMatching(/silent|warned|failed/),
-    });
+    expect(outcome, 'If this cause is fixed, delete its line.').toMatchObject({ kind: 'silent' });
   });
 
-  it.each(fixed)('omits %s, which no longer occurs', async (_, program) => {
+  it.each(warned)('include %s, which the tree names', async (cause, program) => {
+    const outcome = await compare(pinnedText(program), program.mode);
+    expect(outcome, 'If this cause is fixed, delete its line.').toBeTypeOf('object');
+    expect(causeInMessages(outcome as Difference, MODES[program.mode])).toBe(cause);
+  });
+
+  it.each(fixed)('omit %s, which no longer occurs', async (_, program) => {
     expect(await compare(pinnedText(program), program.mode)).toBe('equal');
   });
 });

@@ -1,7 +1,12 @@
-/** Runs each source of a failure against each kind of stored actor, alone and below parent machines. */
+/**
+ * Runs each source of a failure against each kind of stored actor, alone and below parent machines. Only a keyed
+ * actor can be found to kill its process, which `keyed/crash-isolation.spec.ts` covers.
+ */
 import { describe, expect, it } from 'vitest';
 import { assign, fromPromise, sendTo } from 'xstate';
 import { startTestTree } from '../../../runtime/library/testing/index.ts';
+import { decide } from '../../../supervisor/durable/failure.ts';
+import { databaseOf } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { ACTOR, bug, log, machineOf, releases, wrapped } from '../../support/durable/family.ts';
 
@@ -62,6 +67,14 @@ const SOURCES = {
     runs: 0,
     log: ['fixed'],
   },
+  'an action throws': {
+    fault: throwing,
+    working: (action) => ({ entry: [log('committed'), action] }),
+    runs: 0,
+    log: ['committed'],
+    // A batched actor runs the action within the step.
+    kinds: ['durable', 'keyed'],
+  },
   'a rejection is not handled': {
     call: throwing,
     working: calling,
@@ -73,7 +86,7 @@ const SOURCES = {
 describe.each(KINDS.flatMap((kind) => PARENTS.map((levels) => [kind, levels])))(
   'a %s actor below %j',
   (kind, levels) => {
-    it.each(Object.entries(SOURCES))(
+    it.each(Object.entries(SOURCES).filter(([, { kinds = KINDS }]) => kinds.includes(kind)))(
       'reports that %s, and continues after a fix',
       async (_, row) => {
         let runs = 0;
@@ -161,5 +174,115 @@ describe('a result whose onDone throws', () => {
 
     await using tree = await start(spec, journal);
     expect(tree.snapshotOf('app/a').context.amount).toBe(1);
+  });
+});
+
+describe.each(KINDS)('a %s actor', (kind) => {
+  const SUSPENDED = expect.objectContaining({ type: 'set_aside', path: ACTOR });
+  const logging = (config = {}, actors = {}) =>
+    machineOf({ on: { 't.*': { actions: log() } }, ...config }, actors);
+
+  /** The actor has stored `t.before` under the first machine, and then runs the second. */
+  async function upgraded(before, after) {
+    const app = releases(kind, { logger: () => {} });
+    await app.start(before);
+    await app.send(ACTOR, 't.before');
+    await app.start(after);
+    return app;
+  }
+
+  it('that is new and fails to start refuses its work, and starts after a fix', async () => {
+    await using app = releases(kind, { logger: () => {} });
+    const started = app.start(logging({ entry: bug }));
+    if (kind === 'keyed') {
+      await started;
+      await app.send(ACTOR, 't.early');
+      await app.tree.advance(2 * MINUTE_MS);
+      expect(await app.tree.cluster.deadLetters(ACTOR)).toHaveLength(1);
+    } else await expect(started).rejects.toThrow(/did not start/);
+
+    await app.start(logging());
+    await app.send(ACTOR, 't.after');
+    expect(await app.logAt(ACTOR)).toEqual(['t.after']);
+  });
+
+  it('whose call has used all its attempts is suspended, and not retried', async () => {
+    let runs = 0;
+    const call = fromPromise(async () => (runs++, throwing()));
+    const child = { calls: { call: { attempts: 2 } } };
+    await using app = releases(kind, { logger: () => {}, child });
+    await app.start(logging({ invoke: { src: 'call' } }, { call }));
+    await app.send(ACTOR, 't.before');
+    await app.tree.advance(10 * MINUTE_MS);
+
+    expect(app.tree.reports).toContainEqual(SUSPENDED);
+    expect(runs).toBe(2);
+    expect(await app.logAt(ACTOR)).toEqual(['t.before']);
+  });
+
+  it('is never suspended while its store is down, and continues afterwards', async () => {
+    await using app = await upgraded(logging(), logging());
+    const send = (type) => app.tree.sendDurably(ACTOR, { type }, { id: type }).catch(() => {});
+    await send('t.first');
+
+    databaseOf(app.journal).exec('PRAGMA query_only = ON');
+    for (let attempt = 0; attempt < 5; attempt++) {
+      void send('t.during');
+      await app.tree.advance(2000);
+    }
+    expect(JSON.stringify(app.tree.reports)).toMatch(/UNAVAILABLE/);
+
+    databaseOf(app.journal).exec('PRAGMA query_only = OFF');
+    await app.tree.advance(MINUTE_MS);
+    await send('t.during');
+    await app.tree.settle();
+    expect(app.tree.reports).not.toContainEqual(SUSPENDED);
+    expect(await app.logAt(ACTOR)).toEqual(['t.before', 't.first', 't.during']);
+  });
+
+  it('whose record does not fit is suspended, and continues after a fix', async () => {
+    const inState = (initial) => logging({ initial, states: { [initial]: {} } });
+    await using app = await upgraded(inState('old'), inState('new'));
+    await app.send(ACTOR, 'wake');
+    expect(app.tree.reports).toContainEqual(SUSPENDED);
+
+    await app.start(inState('old'));
+    await app.send(ACTOR, 't.after');
+    expect(await app.logAt(ACTOR)).toEqual(['t.before', 't.after']);
+  });
+});
+
+describe('decide', () => {
+  const verdictOn = (source, isKeyed, more) => {
+    const { action, isRetried } = decide({ source, isKeyed, options: {}, ...more });
+    return isRetried ? 'retry' : action;
+  };
+  const ONCE = { streak: 1, repeats: 1 };
+  const THRICE = { streak: 3, repeats: 3 };
+
+  // prettier-ignore
+  it.each([
+    ['outside',    THRICE,                                   'restart',    'restart'],
+    ['kept',       ONCE,                                     'restart',    'restart'],
+    ['kept',       THRICE,                                   'retry',      'suspend'],
+    ['repeated',   ONCE,                                     'restart',    'restart'],
+    ['repeated',   THRICE,                                   'retry',      'restart'],
+    ['repeated',   { ...THRICE, options: { failuresMax: 4 } }, 'restart',    'restart'],
+    ['repeated',   { ...THRICE, options: { failuresMax: 3 } }, 'quarantine', 'quarantine'],
+    ['action',     ONCE,                                     'restart',    'restart'],
+    ['action',     THRICE,                                   'retry',      'restart'],
+    ['unstorable', ONCE,                                     'restart',    'restart'],
+    ['unstorable', THRICE,                                   'suspend',    'suspend'],
+    ['start',      { repeats: 10 },                          'restart',    'restart'],
+    ['start',      { repeats: 11 },                          'restart',    'close'],
+    ['restore',    ONCE,                                     'retry',      'restart'],
+    ['call',       { ...ONCE, options: { failuresMax: 1 } }, 'suspend',    'suspend'],
+    ['misfit',     {},                                       'retry',      'retry'],
+    ['misfit',     { options: { onMisfit: 'fresh' } },       'quarantine', 'quarantine'],
+    ['store',      THRICE,                                   'wait',       'restart'],
+    ['process',    THRICE,                                   'restart',    'restart'],
+    ['process',    { repeats: 4 },                           'restart',    'suspend'],
+  ])('answers %s with %j', (source, more, nonKeyed, keyed) => {
+    expect([verdictOn(source, false, more), verdictOn(source, true, more)]).toEqual([nonKeyed, keyed]);
   });
 });

@@ -54,18 +54,18 @@ const RESUME = {
 };
 
 /** `kind` is `plain`, `batched`, `durable` or `keyed`. The actor of each machine is at `app/NAME/1`. */
-export const specOf = (kind, machines, keyed = {}) => ({
+export const specOf = (kind, machines, keyed = {}, child = {}) => ({
   id: 'app',
   type: 'supervisor',
   children: Object.entries({ gate, ...machines }).map(([id, logic]) => ({
     id,
     type: 'supervisor',
     ...(kind === 'keyed' ? { strategy: 'simple_one_for_one', keyed } : { intensity: 1000 }),
-    children: [{ id: '1', logic, resume: RESUME[kind] ?? 'snapshot' }],
+    children: [{ id: '1', logic, resume: RESUME[kind] ?? 'snapshot', ...(id !== 'gate' && child) }],
   })),
 });
 
-export function releases(kind, { keyed, ...options } = {}) {
+export function releases(kind, { keyed, child, ...options } = {}) {
   const journal = openJournal({ path: ':memory:', clock: new VirtualClock() });
   const app = {
     journal,
@@ -73,7 +73,10 @@ export function releases(kind, { keyed, ...options } = {}) {
     stop: () => app.tree?.[Symbol.asyncDispose](),
     async start(logic) {
       await app.stop();
-      app.tree = await startTestTree(specOf(kind, { a: logic }, keyed), { journal, ...options });
+      app.tree = await startTestTree(specOf(kind, { a: logic }, keyed, child), {
+        journal,
+        ...options,
+      });
       await app.tree.settle();
     },
     /** Sends the events together. */

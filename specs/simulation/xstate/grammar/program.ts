@@ -68,10 +68,6 @@ const nodesOf = (program: Program): Source[] => usedMachines(program).map(({ nod
 export const featuresOf = (program: Program): Set<string> =>
   featuresIn(array([program.script, ...nodesOf(program)]));
 
-/** The features of the machines below `main`. */
-export const childFeaturesOf = (program: Program): Set<string> =>
-  featuresIn(array(nodesOf(program).slice(0, -1)));
-
 /** Returns JavaScript that declares `main` and `script`. */
 export function textOf(program: Program): string {
   const declarations = usedMachines(program).map(({ name, node }, at, used) => {

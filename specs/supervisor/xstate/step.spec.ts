@@ -1,0 +1,130 @@
+/** The limits of a step, which generated programs are too small to reach. */
+import { describe, expect, it } from 'vitest';
+import { assign, createActor, enqueueActions, forwardTo, sendParent, sendTo } from 'xstate';
+import { ACTOR, bug, log, machineOf, releases, wrapped } from '../../support/durable/family.ts';
+
+const self = ({ self }) => self;
+const toSelf = (type: string) => sendTo(self, { type });
+const times = (count: number, action) =>
+  enqueueActions(({ enqueue }) => {
+    for (let at = 0; at < count; at++) enqueue(action(at));
+  });
+
+function logInXState(logic, ...types: string[]) {
+  const actor = createActor(logic).start();
+  for (const type of types) actor.send({ type });
+  return actor.getSnapshot().context.log;
+}
+
+describe.each(['plain', 'batched', 'durable', 'keyed'])('a step of a %s actor', (kind) => {
+  async function logOf(logic, ...types: string[]) {
+    await using app = releases(kind);
+    await app.start(logic);
+    await app.send(ACTOR, ...types);
+    await app.tree.settle();
+    return await app.logAt(ACTOR);
+  }
+
+  it("keeps XState's order beyond its budget", async () => {
+    const logic = machineOf({
+      on: {
+        go: { actions: times(1500, (at) => toSelf(`first.${at}`)) },
+        'first.*': {
+          actions: [log(), sendTo(self, ({ event }) => ({ type: `then.${event.type}` }))],
+        },
+        'then.*': { actions: log() },
+      },
+    });
+    expect(await logOf(logic, 'go')).toEqual(logInXState(logic, 'go'));
+  });
+
+  it('gets the answers of any number of children before the next event', async () => {
+    const kid = machineOf({ on: { ask: { actions: sendParent({ type: 'answer' }) } } });
+    const logic = machineOf(
+      {
+        context: { log: [], answers: 0 },
+        invoke: Array.from({ length: 1200 }, (_, at) => ({ id: `kid${at}`, src: 'kid' })),
+        on: {
+          go: { actions: times(1200, (at) => sendTo(`kid${at}`, { type: 'ask' })) },
+          answer: { actions: assign({ answers: ({ context }) => context.answers + 1 }) },
+          read: { actions: assign({ log: ({ context }) => [context.answers] }) },
+        },
+      },
+      { kid },
+    );
+    expect(await logOf(logic, 'go', 'read')).toEqual([1200]);
+  });
+
+  it('passes an event along more siblings than the stack could hold', async () => {
+    const next = ({ self, system }) => system.get(String(Number(self.id) + 1)) ?? self._parent;
+    const kid = machineOf({ on: { token: { actions: forwardTo(next) } } });
+    const invoke = Array.from({ length: 2000 }, (_, at) => ({
+      id: `${at}`,
+      systemId: `${at}`,
+      src: 'kid',
+    }));
+    const on = { go: { actions: sendTo('0', { type: 'token' }) }, '*': { actions: log() } };
+    expect(await logOf(machineOf({ invoke, on }, { kid }), 'go', 'next')).toEqual([
+      'token',
+      'next',
+    ]);
+  });
+
+  it('lets an outside event end an endless loop in a child', async () => {
+    const kid = machineOf({ entry: toSelf('again'), on: { again: { actions: toSelf('again') } } });
+    const states = {
+      idle: { on: { go: 'looping' } },
+      looping: { invoke: { src: 'kid' }, on: { quit: { target: 'idle', actions: log() } } },
+    };
+    expect(await logOf(machineOf({ initial: 'idle', states }, { kid }), 'go', 'quit')).toEqual([
+      'quit',
+    ]);
+  });
+
+  it('finishes the events of the start before the first outside event', async () => {
+    const kid = machineOf({
+      entry: [toSelf('a'), toSelf('b')],
+      on: { '*': { actions: sendParent(({ event }) => event) } },
+    });
+    const logic = machineOf({ invoke: { src: 'kid' }, on: { '*': { actions: log() } } }, { kid });
+    expect(await logOf(logic, 'outside')).toEqual(['a', 'b', 'outside']);
+  });
+});
+
+describe.each(['durable', 'keyed'])('an event that throws in a %s actor', (kind) => {
+  it.each([0, 1])('is kept, and does not fail the start, below %i parents', async (depth) => {
+    const logicOf = (actions) =>
+      wrapped(
+        machineOf({ entry: toSelf('own'), on: { own: { actions } } }),
+        Array(depth).fill('invoke'),
+      );
+    await using app = releases(kind, { logger: () => {} });
+    await app.start(logicOf(bug));
+    await app.send(ACTOR, 'create');
+    await app.start(logicOf(log()));
+    await app.send(ACTOR, 'wake');
+    await app.tree.advance(60_000);
+    expect(await app.logAt(depth === 0 ? ACTOR : `${ACTOR}//kid`)).toEqual(['own']);
+  });
+
+  it("is kept, with the events behind it, in XState's order", async () => {
+    const logicOf = (actions) => {
+      const on = {
+        go: { actions: toSelf('own') },
+        own: { actions: [actions, sendParent({ type: 'up' })] },
+      };
+      const go = { actions: [toSelf('early'), forwardTo('kid')] };
+      return machineOf(
+        { invoke: { id: 'kid', src: 'kid' }, on: { go, '*': { actions: log() } } },
+        { kid: machineOf({ id: 'kid', on }) },
+      );
+    };
+    await using app = releases(kind, { logger: () => {} });
+    await app.start(logicOf(bug));
+    await app.send(ACTOR, 'go');
+    await app.start(logicOf(log()));
+    await app.send(ACTOR, 'after');
+    await app.tree.advance(60_000);
+    expect(await app.logAt(ACTOR)).toEqual(logInXState(logicOf(log()), 'go', 'after'));
+  });
+});
