@@ -148,8 +148,12 @@ export function deliverQueued(child: Child): void {
  * Whether an event came from outside, and not from the supervisor, the actor itself or its
  * children.
  */
-const isForeign = ({ cell }: Child, { source, event }: QueuedEvent): boolean =>
-  !isStopCommand(event) && !isInternal(event.type) && !isOwn(source, cell?.actor);
+const isForeign = ({ cell }: Child, { source, event, isInner }: QueuedEvent): boolean =>
+  // A durable actor continues from its last commit, which has no event from `ref.send`.
+  (!isInner || cell?.durability !== undefined) &&
+  !isStopCommand(event) &&
+  !isInternal(event.type) &&
+  !isOwn(source, cell?.actor);
 
 const onRestartOf = ({ mailbox, spec }: Child): MailboxOnRestart => {
   if (mailbox) return mailbox.onRestart;

@@ -47,10 +47,9 @@ export class Effects {
   #afterAction: (() => void)[] | undefined = undefined;
   /** The effects that have sent each queued event, oldest first. */
   #senders: WeakMap<EventObject, Request[]> | undefined = undefined;
-  /** Set while the step is about an event from an effect. */
-  #late:
-    | { readonly event: EventObject; readonly sender: Request; readonly since: number }
-    | undefined = undefined;
+  /** Set from an event that an effect has sent until the end of its step. */
+  #late: { readonly type: string; readonly sender: Request; readonly since: number } | undefined =
+    undefined;
   #stepEnd: Change | undefined = undefined;
   #lastChange: Change | undefined = undefined;
   /** While the actions of a commit run, the contexts that they may change without `assign`. */
@@ -164,25 +163,23 @@ export class Effects {
     else this.#senders.set(event, [this.#running]);
   }
 
-  beginStep(event: EventObject | undefined): void {
-    if (this.#moment === 0) return;
+  beginStep(): void {
     if (this.#stepEnd !== undefined) this.#append(this.#stepEnd);
-    this.#stepEnd = undefined;
-
-    const sender = event && this.#senders?.get(event)?.shift();
-    this.#late = sender && { event, sender, since: ++this.#moment };
+    this.#stepEnd = this.#late = undefined;
   }
 
   /** Called before a machine handles an event. */
   beforeEvent(cell: Cell, event: EventObject): void {
     // Until an effect is requested, nothing can be late.
-    if (this.#moment > 0) this.#place(cell, event.type);
+    if (this.#moment > 0) this.#place(cell, event);
   }
 
-  #place(cell: Cell, type: string): void {
+  #place(cell: Cell, event: EventObject): void {
     this.beforeChange(cell);
+    const sentBy = this.#senders?.get(event)?.shift();
+    if (sentBy) this.#late = { type: event.type, sender: sentBy, since: ++this.#moment };
     // The place of an event does not matter if the machine always ignores it.
-    if (!mayHandle(internals(cell.actor).logic, type)) return;
+    if (!mayHandle(internals(cell.actor).logic, event.type)) return;
 
     const late = this.#late;
     if (late === undefined) {
@@ -190,8 +187,8 @@ export class Effects {
       return;
     }
 
-    const { sender, since, event } = late;
-    if (cell.moment > sender.moment && cell.moment < since) this.overtaken(event.type, sender);
+    const { sender, since, type } = late;
+    if (cell.moment > sender.moment && cell.moment < since) this.overtaken(type, sender);
     const isDirect = since === this.#moment && cell.moment !== sender.moment;
     cell.moment = isDirect ? sender.moment : ++this.#moment;
   }

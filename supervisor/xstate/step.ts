@@ -155,7 +155,7 @@ export class Step {
 
   /** `current` is the machine to which errors are already attributed. */
   #finish(current: Cell | undefined): void {
-    const stack = this.#take().reverse();
+    const stack = this.#take().toReversed();
     for (let cell = stack.at(-1); cell !== undefined; cell = stack.at(-1)) {
       if (!this.#canHandleNext(cell)) {
         stack.pop();
@@ -172,7 +172,7 @@ export class Step {
         this.#handle(cell, entry);
       else this.#callAs(cell, this.#handle, entry);
       this.#depth--;
-      if (this.#unfinished !== undefined) stack.push(...this.#take().reverse());
+      if (this.#unfinished !== undefined) stack.push(...this.#take().toReversed());
     }
   }
 

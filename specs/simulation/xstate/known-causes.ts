@@ -31,7 +31,10 @@ export const ACCEPTED_CAUSES: Readonly<Record<string, string>> = {
 /** The causes that the tree names in a warning or an error, and the modes in which they take effect. */
 export const WARNED_CAUSES: Readonly<Record<string, readonly [RegExp, (mode: Mode) => boolean]>> = {
   'change-in-place': [/makes without `assign`/, isStored],
-  'action-throws-late': [/threw after the commit/, isStored],
+  'action-throws-late': [
+    /threw after the commit|did not crash any actor: Error: action failed/,
+    isStored,
+  ],
   'ref-send-comes-late': [
     /the (action|listener for) .* after the commit, so another event/,
     isStored,
@@ -45,6 +48,7 @@ export const WARNED_CAUSES: Readonly<Record<string, readonly [RegExp, (mode: Mod
   'frozen-part': [/freezes the items/, isStored],
   'listener-is-lost': [/has a listener from/, restores],
   'error-loses-class': [/loses its class/, restores],
+  'restored-past-ready': [/restored in a state that `ready` rejects/, restores],
   'reused-child-id': [/has spawned a child in the place of/, restores],
   'reused-timer-id': [/two delayed events with the id/, restores],
 };

@@ -329,6 +329,38 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       }`,
     script: A,
   },
+  'restored-past-ready': {
+    mode: 'gatedRestored',
+    main: `
+      invoke: { src: 'promise', ${INPUT} },
+      initial: 'm0',
+      states: { m0: { on: { a: 'm1' } }, m1: { always: 'm2' }, m2: {} }`,
+    script: A,
+  },
+  'self-send-survives-a-crash': {
+    mode: 'crashed',
+    main: `
+      on: {
+        crash: { actions: [({ self }) => self.send({ type: 'own' }), fail] },
+        own: { actions: seen('own') },
+      }`,
+    script: '{ crash: true }',
+  },
+  'finished-actor-loses-its-id': {
+    mode: 'killed',
+    main: `
+      entry: assign({ self: ({ self }) => self }),
+      initial: 'open',
+      states: { open: { on: { a: 'closed' } }, closed: { type: 'final' } }`,
+    script: "{ send: [{ type: 'a' }], kill: 2 }",
+  },
+  'restored-observable-snapshot-is-refused': {
+    mode: 'restored',
+    main: `
+      entry: ${spawnRef('observable')},
+      on: { a: { actions: assign({ kept: ({ context }) => context.ref.getSnapshot() }) } }`,
+    script: A,
+  },
   'reused-child-id': {
     mode: 'restored',
     main: `on: { a: { actions: ${spawnRef('callback')} } }`,

@@ -222,7 +222,8 @@ describe.each(KINDS)('a %s actor', (kind) => {
 
   it('is never suspended while its store is down, and continues afterwards', async () => {
     await using app = await upgraded(logging(), logging());
-    const send = (type) => app.tree.sendDurably(ACTOR, { type }, { id: type }).catch(() => {});
+    const send = (type) =>
+      Promise.allSettled([app.tree.sendDurably(ACTOR, { type }, { id: type })]);
     await send('t.first');
 
     databaseOf(app.journal).exec('PRAGMA query_only = ON');
