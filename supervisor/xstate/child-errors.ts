@@ -32,7 +32,9 @@ export function deliverErrors(
     const actors = new Set(children.map(({ actor }) => actor));
 
     for (const parent of new Set(children.map((child) => child.parent as Cell))) {
-      const own = [...parent.unread()].filter(({ source }) => isOwn(source, parent.top.actor));
+      const own = [...parent.unread()].filter(
+        ({ source, isInner }) => isInner || isOwn(source, parent.top.actor),
+      );
       own.length = own.findLastIndex(({ source }) => actors.has(source)) + 1;
       count += own.length;
       for (const entry of own)

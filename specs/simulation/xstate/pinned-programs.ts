@@ -337,6 +337,23 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       states: { m0: { on: { a: 'm1' } }, m1: { always: 'm2' }, m2: {} }`,
     script: A,
   },
+  'second-after-is-dropped': {
+    mode: 'restored',
+    main: `
+      type: 'parallel',
+      states: {
+        other: { on: { a: '#detour' } },
+        region: {
+          initial: 'waiting',
+          states: {
+            waiting: { after: { 50: { actions: seen('due') } }, on: { b: 'back' } },
+            detour: { id: 'detour', always: 'back' },
+            back: { type: 'history', history: 'deep' },
+          },
+        },
+      }`,
+    script: `${B}, ${A}, ${B}, { wait: 60 }`,
+  },
   'self-send-survives-a-crash': {
     mode: 'crashed',
     main: `
