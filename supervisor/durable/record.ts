@@ -38,6 +38,8 @@ export interface DurableRecord {
   /** The machine's `id`, or the kind of logic if it has no ID. */
   readonly machine: string;
   readonly version?: string | undefined;
+  /** Set if the writer has a `migrate`, so that the context may mean something else to a lower version. */
+  readonly migrates?: true | undefined;
   readonly savedAtMs: number;
   /** The result of XState's `getPersistedSnapshot`. */
   readonly snapshot: unknown;

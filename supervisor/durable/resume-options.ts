@@ -27,6 +27,25 @@ export interface Past {
   leftMs(this: void, type: string): number | undefined;
 }
 
+// oxlint-disable-next-line typescript/no-explicit-any -- an earlier release wrote the value, and `unknown` would need a cast for each use
+type Untyped = any;
+
+/** A snapshot as an earlier release stored it. Its fields are optional, so that `migrate` may declare its own type. */
+interface StoredSnapshot {
+  /** `active` or `done`. */
+  status?: Untyped;
+  /** The state, such as `'open'` or `{ open: 'paying' }`. */
+  value?: Untyped;
+  context?: Untyped;
+  /** Each invoked or spawned actor by its ID, as `{ src, snapshot }`. */
+  children?: Untyped;
+  historyValue?: Untyped;
+  output?: Untyped;
+  error?: Untyped;
+  /** Set for logic that is not a machine. */
+  input?: Untyped;
+}
+
 /** Options for how a durable child is saved and resumed. */
 export interface ResumeOptions {
   readonly from: 'snapshot';
@@ -42,7 +61,7 @@ export interface ResumeOptions {
    * snapshots are used unchanged. It runs before `meta.renamed` is applied. If it throws, the
    * record is incompatible.
    */
-  migrate?(this: void, snapshot: unknown, version: string | undefined): unknown;
+  migrate?(this: void, snapshot: StoredSnapshot, version: string | undefined): unknown;
   /**
    * Computes the input for a fresh start from the saved state. Use it for an actor whose external
    * resources do not survive the program. The actor starts in its initial state and must set its

@@ -140,6 +140,7 @@ export class Serializer {
       format: RECORD_FORMAT,
       machine: tag.machine,
       version: tag.version,
+      migrates: actor.options.migrate && true,
       savedAtMs: nowMs,
       snapshot: state.snapshot,
       release: state.release,

@@ -101,7 +101,10 @@ export class StorageWarnings {
 
   newFields(path: string, problems: readonly string[]): void {
     for (const problem of problems)
-      this.once(problem, `Check ${path}, ${problem}. To set such fields, use \`migrate\`.`);
+      this.once(
+        problem,
+        `Check ${path}, ${problem}. To change the stored actors, use \`migrate\`.`,
+      );
   }
 
   reusedId(path: string, id: string, type: string): void {

@@ -3,6 +3,7 @@
  * and the errors that follow. A step has one or more turns, and the actor is idle between them.
  */
 import type { ErrorActorEvent, EventObject, Snapshot } from 'xstate';
+import { isPromiseLogic } from '../calls/call-policy.ts';
 import { NO_SUCH_CHILD } from '../child-path.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { isResumeCommand, isStopCommand } from '../delivery/commands.ts';
@@ -312,6 +313,11 @@ export class Turns {
     if (turn) commit.truncate(turn);
     undo.run(actor);
     life.source ??= turn ? FAILURE_SOURCES[turn.input] : 'action';
+    if (turn && isRestoredPromise(turn.cell))
+      this.#actor.warn(
+        `input ${internals(turn.cell.actor).id}`,
+        `The promise ${turn.cell.path} has failed again with its stored \`input\`. If that is wrong, fix the machine, and remove the promise from \`children\` in a \`repair\`. It then starts with a new \`input\`.`,
+      );
 
     // The result is stored as an unread event, so that a restart does not repeat the call. A record
     // that cannot be written crashes the actor again, and must not be tried again.
@@ -342,6 +348,11 @@ function inputOf(cell: Cell, source: Cell | undefined, event: EventObject): Inpu
 /** Whether the record keeps the cell's unread events. A promise or callback runs again instead. */
 const storesEvents = ({ actor, parent }: Cell): boolean =>
   !parent || isMachine(internals(actor).logic);
+
+const isRestoredPromise = ({ actor, parent }: Cell): boolean =>
+  parent !== undefined &&
+  isPromiseLogic(internals(actor).logic) &&
+  internals(actor).options.snapshot !== undefined;
 
 const contextIn = (snapshot: object | undefined): unknown =>
   (snapshot as { context?: unknown } | undefined)?.context;

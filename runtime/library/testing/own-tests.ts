@@ -2,6 +2,7 @@
 import { basename } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { AnyStateMachine } from 'xstate';
+import { conformed, schemaOf } from '../../../supervisor/durable/releases/context-schema.ts';
 import { StorageWarnings } from '../../../supervisor/durable/storage-warnings.ts';
 import { assertCanSupervise } from '../../../supervisor/xstate/shape.ts';
 import { processLogger } from '../../system/process-logger.ts';
@@ -16,9 +17,20 @@ import type { ResumeOptions } from '../../../supervisor/index.ts';
 import { unhandledRejections } from './rejections.ts';
 import { restorablePaths, restoreAfterEachStep } from './restore-run.ts';
 import { searchMachine, withOpenGuards, type Findings } from './search/search-machine.ts';
-import type { Visit } from './search/steps.ts';
+import { pathTo, type Visit } from './search/steps.ts';
 import { deadTransitions, transitionsOf } from './uncovered.ts';
 import { VirtualClock } from './virtual-clock.ts';
+
+/** A schema that is stricter than the machine's own actions would stop its next release. Guessed data proves nothing. */
+function warnOfSchema(machine: AnyStateMachine, visit: Visit, warnings: StorageWarnings): void {
+  if (!schemaOf(machine) || !visit.state) return;
+  const result = conformed(machine, visit.state.context as object);
+  if (result.type === 'valid' || pathTo(visit).some(({ stimulus }) => stimulus.guess)) return;
+  warnings.once(
+    `schema ${result.problem}`,
+    `In ${machine.id}, after ${visit.event.type}, ${result.problem}. A release is refused if a stored context fails the schema.`,
+  );
+}
 
 /** One case for the start, and one for each transition that is taken, fails or can never be taken. */
 export function ownTests(
@@ -63,6 +75,7 @@ export function ownTests(
       if (failure) throw failure;
       const [late] = await findings.lateFailures(visits);
       if (late) throw failureOf(late, late.fault?.error);
+      for (const visit of visits) warnOfSchema(original, visit, warnings);
       for (const path of restored)
         await restoreAfterEachStep(machine, path, errors, warnings, model.id);
       if (file === undefined) return;

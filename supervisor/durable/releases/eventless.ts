@@ -33,6 +33,22 @@ export function needsEvent(machine: AnyStateMachine, value: StateValue, context:
   return isRead;
 }
 
+/** Returns the ID of a state that an `always` would leave now. No machine comes to rest in one. */
+export function restlessState(machine: AnyStateMachine, value: StateValue, context: unknown) {
+  if (needsEvent(machine, value, context)) return undefined;
+  const snapshot = machine.resolveState({ value, context });
+  const isEnabled = (node: object, one: object): boolean =>
+    isTaken(candidateOf(machine as never, node as never, one as never), snapshot as never, INIT);
+  try {
+    return activeNodesOf(snapshot).find(
+      (node) => node.always?.find((one) => isEnabled(node, one))?.target,
+    )?.id;
+  } catch {
+    // The guard needs something that is not stored, such as a child's snapshot.
+    return undefined;
+  }
+}
+
 /** An action cannot be tried out, so this reads its source, and that of its parameters. */
 function usesEvent(machine: AnyStateMachine, action: unknown): boolean {
   const { type = action } = action as { readonly type?: unknown };

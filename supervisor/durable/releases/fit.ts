@@ -24,6 +24,7 @@ import {
   type StateNode,
   type Wait,
 } from './chart.ts';
+import { conformed } from './context-schema.ts';
 import { INIT, needsEvent } from './eventless.ts';
 import {
   initialFields,
@@ -43,7 +44,7 @@ import { isMachine } from '../../xstate/shape.ts';
  * apply it.
  */
 interface FitChange {
-  /** `evaluates`: an active state has an `always`, which may be new. */
+  /** `evaluates`: an active state has an `always`, which may be new, or a call has got its result. */
   readonly type: 'begins' | 'ends' | 'shifts' | 'evaluates';
   /** For example, `timer xstate.after.500.plan.open of plan`. */
   readonly what: string;
@@ -52,8 +53,10 @@ interface FitChange {
 export interface Fitted {
   readonly record: DurableRecord;
   readonly changes: readonly FitChange[];
-  /** Describes the new context fields that may not have their initial values. */
+  /** Describes what the release leaves undone, such as `entry` actions, and the contexts that fail their schema. */
   readonly warnings?: readonly string[];
+  /** The context fields that got their initial values. An entry without a field stands for a schema's defaults. */
+  readonly added?: readonly { readonly machine: string; readonly field?: string }[];
   /**
    * The new ID path of each surviving child, keyed by its old IDs joined with `/`. Absent if
    * nothing was fitted.
@@ -74,6 +77,8 @@ interface FitOptions {
    * matched are dropped, and the new waits start.
    */
   readonly isLenient?: boolean;
+  /** Whether a context that fails this machine's schema is a misfit. Otherwise it causes a warning. */
+  readonly enforcesSchemaOf?: (machine: string) => boolean;
 }
 
 type History = Readonly<Record<string, readonly { readonly id: string }[]>>;
@@ -112,6 +117,7 @@ interface Result extends FitOptions {
   readonly stored: DurableRecord;
   readonly changes: FitChange[];
   readonly warnings: Set<string>;
+  readonly added: NonNullable<Fitted['added']>[number][];
   /** The waits that are running or completed. All others start. */
   readonly waits: Set<string>;
   /** The new form of each surviving deadline. */
@@ -157,6 +163,7 @@ export function fit(
     stored,
     changes: [],
     warnings: new Set(),
+    added: [],
     waits: new Set(),
     deadlines: new Map(),
     mail: [],
@@ -176,11 +183,11 @@ export function fit(
     return to === undefined ? [] : [{ ...deadline, to }];
   });
 
-  const { changes, mail } = result;
+  const { changes, mail, added } = result;
   const waits = [...result.waits];
   const release = releaseOf(machine) as string;
   const record = { ...stored, snapshot, release, waits, deadlines, mail };
-  return { record, changes, warnings: [...result.warnings], addresses };
+  return { record, changes, warnings: [...result.warnings], added, addresses };
 }
 
 class MachineFit {
@@ -228,7 +235,8 @@ class MachineFit {
       this.#referenced.add(ref.id);
       return { ...ref, id: this.#idOf(ref.id) };
     });
-    const context = { ...this.#defaults(), ...(kept as object) };
+    const context = this.#conformed({ ...this.#defaults(), ...(kept as object) });
+    this.#warnOfEntries(nodes);
 
     for (const wait of fresh) this.#begin(wait, context);
     this.#moveDeadlines();
@@ -294,8 +302,38 @@ class MachineFit {
       return this.#states(isActive, leaves.slice(0, -1));
     }
     if (isActive && isFinished(configuration))
-      this.#ambiguous(`state ${leavesOf(value).join(', ')} has become final`);
+      this.#ambiguous(
+        `state ${leavesOf(value).join(', ')} has become final, and no \`onDone\` would run. Move the actor to the target of that \`onDone\`, or keep its state and give its running call the status "done"`,
+      );
     return { value, nodes };
+  }
+
+  /** A release puts the actor into the states that it adds, but runs none of their actions. */
+  #warnOfEntries(nodes: readonly StateNode[]): void {
+    const paths = leavesOf(this.#target.saved.value).flatMap(withAncestors);
+    const stored = new Set(paths.map((path) => this.#nodeAt(path)));
+    for (const node of nodes)
+      if (node.parent && !stored.has(node) && [node.config.entry ?? []].flat().length > 0)
+        this.#warn(`it is put into the new state ${node.id}, whose \`entry\` actions do not run`);
+  }
+
+  /** Returns the context with the defaults of its schema. A finished machine is never refused. */
+  #conformed(context: object): object {
+    const { added, warnings, enforcesSchemaOf } = this.#result;
+    const machine = this.#machine.id;
+    const result = conformed(this.#machine, context);
+    if (result.type === 'valid') {
+      if (result.context !== context) added.push({ machine });
+      return result.context;
+    }
+
+    const isActive = this.#target.saved.status === 'active';
+    if (result.type === 'invalid' && isActive && enforcesSchemaOf?.(machine))
+      this.#refuse(
+        `${result.problem}. Give the field a default, or raise \`version\` and convert it in \`migrate\``,
+      );
+    warnings.add(`machine ${machine}: ${result.problem}`);
+    return context;
   }
 
   #history(): History {
@@ -553,7 +591,7 @@ class MachineFit {
 
     const fields = this.#initialFields().map(({ name, value: initial, isNew }) => {
       const value = isNew ? withoutActors(initial, [NO_ACTOR, this.#self]) : initial;
-      return { name, value, lacksActor: !Object.is(value, initial) };
+      return { name, value, isNew, lacksActor: !Object.is(value, initial) };
     });
     const lacking = fields.filter(({ lacksActor }) => lacksActor).map(({ name }) => name);
     if (lacking.length > 0)
@@ -561,11 +599,10 @@ class MachineFit {
         `its new context fields (${lacking.join(', ')}) lack their actors, because resuming spawns nothing`,
       );
 
-    return Object.fromEntries(
-      fields
-        .filter(({ value }) => value !== undefined && !Number.isNaN(value))
-        .map(({ name, value }) => [name, value]),
-    );
+    const known = fields.filter(({ value }) => value !== undefined && !Number.isNaN(value));
+    for (const { name: field, isNew } of known)
+      if (isNew) this.#result.added.push({ machine: this.#machine.id, field });
+    return Object.fromEntries(known.map(({ name, value }) => [name, value]));
   }
 
   #warn(problem: string): void {
@@ -719,6 +756,8 @@ class MachineFit {
           input: () => evaluate(invocation?.input, context, { self: this.#self }),
         }).run()
       : child.snapshot;
+    if (!isMachine(logic) && before.children?.[old]?.snapshot.status === 'active')
+      this.#deliverResult(id, snapshot);
 
     const options = invocation && {
       systemId: invocation.systemId,
@@ -726,6 +765,17 @@ class MachineFit {
     };
     const path = isMachine(logic) && id !== old && { pathId: old };
     return { ...child, ...options, src, snapshot: { ...path, ...snapshot } };
+  }
+
+  /** A repair or `migrate` ends a running call by giving it a final status. */
+  #deliverResult(actorId: string, snapshot: SavedMachine): void {
+    const { status, output, error } = snapshot as Partial<Record<string, unknown>> & SavedMachine;
+    if (status !== 'done' && status !== 'error') return;
+
+    const type = `xstate.${status}.actor.${actorId}`;
+    const event = status === 'done' ? { type, output, actorId } : { type, error, actorId };
+    this.#result.mail.push({ to: this.#target.to, event });
+    this.#note('evaluates', `result of ${actorId}`);
   }
 }
 

@@ -114,7 +114,13 @@ function repaired(
   const { record, addresses } = fitRepair(path, stored, snapshot, { logic, resume, input });
   const { failures: _, ...rest } = record;
   const children = new Set([...(addresses?.values() ?? [])].flat());
-  const fields = { ...kind.tag, savedAtMs: nowMs, release: REPAIRED, beforeRepair: undefined };
+  const fields = {
+    ...kind.tag,
+    migrates: resume.migrate && true,
+    savedAtMs: nowMs,
+    release: REPAIRED,
+    beforeRepair: undefined,
+  };
   const next = toPlainJson(path, { ...rest, ...fields }, children);
   if (next.length > RECORD_CHARS_MAX)
     throw new Error(`the snapshot is longer than ${RECORD_CHARS_MAX} characters`);

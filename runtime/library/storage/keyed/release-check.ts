@@ -15,7 +15,7 @@ import { catchingRejection } from '../../../../supervisor/callbacks.ts';
 import { onMisfitOf } from '../../../../supervisor/durable/resume-options.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { Check, type Finding, type OldChart } from '../../testing/releases/check-release.ts';
-import { isAccepted, refusal, shortened } from './admission.ts';
+import { SAMPLES, isAccepted, refusal, shortened } from './admission.ts';
 
 export type Candidate = Pick<Kind, 'path' | 'template' | 'tag' | 'events' | 'release' | 'fields'>;
 
@@ -34,9 +34,6 @@ interface Terms {
   readonly onlyWarns: boolean;
 }
 
-/** This many actors of each state are checked before all the others. */
-const SAMPLES = 20;
-
 /**
  * Rejects with MESH_ERR_CLUSTER_RELEASE_REFUSED if this release breaks actors, and warns of those that
  * were already broken. Returns the findings that later releases need not accept again.
@@ -53,7 +50,7 @@ export async function checkActors(
   if (!isMachine(logic) || onMisfitOf(resume) === 'fresh') return [];
 
   const warn = (message: string): void => logger?.({ level: 'warn', message: shortened(message) });
-  const check = new Check({ finishing: old?.finishing ?? [] }, logic, {
+  const check = new Check({ finishing: old?.finishing ?? [], shapes: old?.shapes }, logic, {
     // As at run time, a machine without a version never migrates.
     migrate: version === undefined ? undefined : resume.migrate,
     version,
@@ -135,7 +132,9 @@ function wasBroken(
   if (wasMigrated && old.migrate !== crc32(String(migrate))) return !old.renamed;
   try {
     const saved = (fromPlainJson(text) as DurableRecord).snapshot;
-    const seen = wasMigrated ? catchingRejection(migrate?.(saved, version), () => {}) : saved;
+    const seen = wasMigrated
+      ? catchingRejection(migrate?.(saved as never, version), () => {})
+      : saved;
     return leavesOf((seen as SavedMachine).value).some(
       (leaf) =>
         !hasState(chart.root, leaf) &&
@@ -157,8 +156,9 @@ const hasState = ({ states }: OldChart['root'], path: string): boolean =>
 export async function* keyedActors(
   store: ClusterStore,
   supervisor: string,
+  onlySamples: boolean,
 ): AsyncGenerator<StoredActor> {
-  for await (const paths of pathsOf(store, supervisor)) {
+  for await (const paths of pathsOf(store, supervisor, onlySamples)) {
     const unknown = paths.map((path) => ({ path, rev: 0 }));
     for await (const { rows } of pagesOf(unknown, (some) => store.load(some)))
       for (const { path, record, heldCode, isIntact } of rows.values()) {
@@ -170,7 +170,11 @@ export async function* keyedActors(
 }
 
 /** Yields each actor once: first samples of each state, and then the rest. */
-async function* pathsOf(store: ClusterStore, supervisor: string): AsyncGenerator<string[]> {
+async function* pathsOf(
+  store: ClusterStore,
+  supervisor: string,
+  onlySamples: boolean,
+): AsyncGenerator<string[]> {
   const sampled = new Set<string>();
   const page = { untilMs: Number.MAX_SAFE_INTEGER, isHeld: undefined, after: '', limit: SAMPLES };
   for (const state of await store.states()) {
@@ -178,6 +182,8 @@ async function* pathsOf(store: ClusterStore, supervisor: string): AsyncGenerator
     for (const { path } of actors) sampled.add(path);
     yield actors.map(({ path }) => path);
   }
+  if (onlySamples) return;
+
   for (let after: string | undefined = ''; after !== undefined;) {
     const paths: readonly string[] = await store.paths(supervisor, after);
     yield paths.filter((path) => !sampled.has(path));

@@ -17,6 +17,7 @@ import type { FormerPaths } from '../../../../supervisor/former-paths.ts';
 import type { Logger } from '../../../../supervisor/index.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { chartOf } from '../../charts/chart.ts';
+import { shapesOf } from '../../testing/releases/context-shape.ts';
 import { finishingStates } from '../../testing/releases/finishing.ts';
 import { CHECK_MS, contentOf } from './admission.ts';
 import type { Candidate } from './release-check.ts';
@@ -62,7 +63,11 @@ export async function admit(
 
 const structures = new WeakMap<object, Pick<StoredRelease, 'chart' | 'finishing' | 'renamed'>>();
 
-export function describeRelease(candidate: Candidate): StoredRelease {
+export function describeRelease(
+  candidate: Candidate,
+  old: StoredRelease | undefined,
+  isChecked: boolean,
+): StoredRelease {
   const { path, release: id, tag, events, template } = candidate;
   const { logic, resume } = template;
   if (isMachine(logic) && !structures.has(logic))
@@ -73,7 +78,11 @@ export function describeRelease(candidate: Candidate): StoredRelease {
     });
 
   const migrate = resume.migrate && crc32(String(resume.migrate));
-  return { path, id, version: tag.version, events, migrate, ...structures.get(logic) };
+  // Only a check calls `context` functions. The next one compares with the last shapes that were checked.
+  const shapes =
+    (isChecked ? undefined : old?.shapes) ??
+    (isMachine(logic) ? shapesOf(logic, isChecked) : undefined);
+  return { path, id, version: tag.version, events, migrate, shapes, ...structures.get(logic) };
 }
 
 const differIn = (
@@ -88,7 +97,7 @@ export const isChanged = (old: StoredRelease | undefined, release: StoredRelease
   differIn(['id', 'finishing', 'migrate'], old, release) ||
   (old?.renamed !== undefined && differIn(['renamed'], old, release));
 
-/** Returns the releases to store, after checking those that differ from the running ones. */
+/** Returns the releases to store, after checking them if `isChecked` is set. */
 async function changedReleases(
   store: ClusterStore,
   kinds: readonly Candidate[],
@@ -104,13 +113,34 @@ async function changedReleases(
     const old = running.find(({ path }) => path === kind.path);
     const movedTo = names[at] === kind.path ? undefined : kind.path;
     const fields = kind.fields && Object.keys(kind.fields);
-    const release = { ...describeRelease(kind), fields, kinds: names, movedTo, ...lineage };
+    const release = {
+      ...describeRelease(kind, old, isChecked),
+      fields,
+      kinds: names,
+      movedTo,
+      ...lineage,
+    };
     const hasChanged = isChanged(old, release);
-    if (
-      !hasChanged &&
-      !differIn(['chart', 'fields', 'kinds', 'movedTo', 'generation', 'displaced'], old, release)
-    )
+    const check = async (onlySamples: boolean): Promise<string[]> => {
+      const { checkActors, keyedActors } = await import('./release-check.ts');
+      const nowMs = clock.monotonicNow();
+      const shareMs = (endMs - nowMs) / (kinds.length - at);
+      const terms = { clock, logger, endMs: nowMs + shareMs, onlyWarns: !hasChanged };
+      return checkActors(keyedActors(store, kind.path, onlySamples), kind, old, terms);
+    };
+
+    // No fingerprint covers a schema, a guard or a nested field, so a check always reads some actors.
+    const isNew =
+      hasChanged ||
+      differIn(
+        ['chart', 'shapes', 'fields', 'kinds', 'movedTo', 'generation', 'displaced'],
+        old,
+        release,
+      );
+    if (!isNew) {
+      if (isChecked) await check(true);
       continue;
+    }
 
     const newer = await newerVersion(store, kind);
     if (newer) {
@@ -121,13 +151,8 @@ async function changedReleases(
 
     let accepted = old?.accepted ?? [];
     // An earlier library stored no `kinds`, and its check did not look at finished actors.
-    if (isChecked && (hasChanged || !old?.kinds)) {
-      const { checkActors, keyedActors } = await import('./release-check.ts');
-      const nowMs = clock.monotonicNow();
-      const shareMs = (endMs - nowMs) / (kinds.length - at);
-      const terms = { clock, logger, endMs: nowMs + shareMs, onlyWarns: !hasChanged };
-      accepted = await checkActors(keyedActors(store, kind.path), kind, old, terms);
-    }
+    if (isChecked && (hasChanged || !old?.kinds)) accepted = await check(false);
+    else if (isChecked) await check(true);
     releases.push({ ...release, accepted });
   }
   return releases;

@@ -5,11 +5,10 @@
  */
 import type { AnyStateMachine, StateValue } from 'xstate';
 import { CodedError, errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import {
-  initialFields,
-  inputFrom,
-  type Fields,
-} from '../../../../supervisor/durable/releases/new-fields.ts';
+import { schemaOf } from '../../../../supervisor/durable/releases/context-schema.ts';
+import { restlessState } from '../../../../supervisor/durable/releases/eventless.ts';
+import { inputFrom, type Fields } from '../../../../supervisor/durable/releases/new-fields.ts';
+import type { ResumeOptions } from '../../../../supervisor/durable/resume-options.ts';
 import { fitRecord } from '../../../../supervisor/durable/releases/fit-record.ts';
 import { readRecord, type DurableRecord } from '../../../../supervisor/durable/record.ts';
 import { leavesOf, logicOf, nodeAt } from '../../../../supervisor/durable/releases/chart.ts';
@@ -23,6 +22,7 @@ import { checkRenamed } from '../../../../supervisor/durable/releases/renamed.ts
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import type { PostgresJournal } from '../../storage/postgres/postgres-journal.ts';
 import type { Chart, ChartState } from '../../charts/chart.ts';
+import { changedPaths, initialContext, missingFields, type Shapes } from './context-shape.ts';
 import { canFinish, stateIn } from './finishing.ts';
 import { assertStorable } from './storable.ts';
 import { fields } from '../../../../machines/kernel/unknown-keys.ts';
@@ -38,6 +38,7 @@ export interface OldChart extends Pick<Chart, 'name'> {
   readonly root: OldState;
   readonly saved?: readonly object[];
   readonly finishing?: readonly string[];
+  readonly shapes?: Shapes | undefined;
 }
 
 /** The outcome for an actor that was saved in a given state. */
@@ -76,7 +77,7 @@ export type Acceptable = 'ends' | 'begins' | 'shifts';
 
 export interface CheckReleaseOptions {
   /** The `resume.migrate` of the new release. */
-  readonly migrate?: Migrate | undefined;
+  readonly migrate?: ResumeOptions['migrate'] | undefined;
   /**
    * The new release's `resume.version`, if it differs from the machine's `version`. If neither is
    * set, every record is migrated.
@@ -99,7 +100,7 @@ export interface ReleaseCheck {
   /** Whether every finding is accepted. */
   readonly isOk: boolean;
   readonly findings: readonly Finding[];
-  /** The context fields in which stored actors differ from a new actor. They do not affect `isOk`. */
+  /** How stored actors will differ from new ones with the same history. These do not affect `isOk`. */
   readonly warnings: readonly Pick<Finding, 'what' | 'stored' | 'sample'>[];
   /** The leaf states of the old machine that the records are in. */
   readonly states: readonly SavedState[];
@@ -204,7 +205,7 @@ export class Check {
   ): string[] {
     const { migrate } = this.#options;
     const machine = this.#machine;
-    const { machine: id, snapshot, version } = headOf(text);
+    const { machine: id, snapshot, version, validated = [] } = headOf(text);
     if (id !== (this.#old.name ?? id) && id !== machine.id) return [];
     // No release can use a damaged record.
     if (snapshot?.status !== 'active' && snapshot?.status !== 'done') return [];
@@ -219,13 +220,11 @@ export class Check {
         version: isFinished ? version : (this.#version ?? version),
       });
       if (record instanceof CodedError) throw record;
-      const fitted = fitRecord('a record', { record, text }, { logic: machine, resume, input });
-      if (path !== undefined) {
-        const saved = fitted.record.snapshot as SavedMachine;
-        this.#warnOfFields(path, machine, saved, input);
-        for (const what of fitted.warnings ?? unnoticedFields(machine, saved, input))
+      const successor = { logic: machine, resume, input, ...(path === undefined && { validated }) };
+      const fitted = fitRecord('a record', { record, text }, successor);
+      if (path !== undefined)
+        for (const what of new Set(this.#warningsOf(fitted, fitted.record !== record, input)))
           this.#warn(path, what);
-      }
       if (isFinished) {
         this.#counts[path === undefined ? 'reachable' : 'stored']++;
         return [];
@@ -257,26 +256,56 @@ export class Check {
       this.#warnings.set(what, { what, stored: stored + 1, sample });
   }
 
-  /** A renamed field keeps its stored value under the old name, where the new code does not look. */
-  #warnOfFields(
-    path: string,
-    machine: AnyStateMachine,
-    saved: SavedMachine,
+  *#warningsOf(
+    { record, warnings = [], added = [] }: Fitted,
+    isFitted: boolean,
     input: () => unknown,
-  ): void {
-    const initial = initialContext(machine, input);
-    for (const [field, value] of Object.entries(saved.context ?? {})) {
-      if (!initial || value === undefined || Object.hasOwn(initial, field)) continue;
-      const what = `machine ${machine.id}: the stored context field ${field} is not in its initial context`;
-      this.#warn(path, what);
-    }
+  ) {
+    const saved = record.snapshot as SavedMachine;
+    yield* warnings;
+    yield* this.#differences(this.#machine, saved, input, isFitted);
 
-    for (const { src, snapshot } of Object.values(saved.children ?? {})) {
+    // An earlier step of a new actor might have set the field.
+    for (const { machine, field } of saved.status === 'active' ? added : [])
+      if (field) yield `machine ${machine}: the new context field ${field} gets its initial value`;
+  }
+
+  /** Compares each machine of a record with a new one. */
+  *#differences(
+    machine: AnyStateMachine,
+    { status, value, context = {}, children = {} }: SavedMachine,
+    input: (() => unknown) | undefined,
+    isFitted: boolean,
+  ): Generator<string> {
+    // A child's context usually has the same fields as an input that is not stored.
+    const initial = initialContext(machine, input ?? (() => context));
+    // A renamed field keeps its stored value under the old name, where the new code does not look.
+    const found = Object.entries(context)
+      .filter(
+        ([field, stored]) => initial && stored !== undefined && !Object.hasOwn(initial, field),
+      )
+      .map(([field]) => `the stored context field ${field} is not in its initial context`);
+
+    const shape = this.#old.shapes?.[machine.id];
+    if (status === 'active' && initial && shape && !schemaOf(machine))
+      found.push(...changedPaths(initial, context as Fields, shape));
+
+    // A fingerprint covers neither guards nor the fields from another function.
+    if (status === 'active' && !isFitted) {
+      found.push(...missingFields(() => input && initialContext(machine, input), context));
+      const state = restlessState(machine, value, context);
+      if (state)
+        found.push(
+          `stored actors take the \`always\` of ${state} only with a higher version, or after their next event`,
+        );
+    }
+    for (const what of found) yield `machine ${machine.id}: ${what}`;
+
+    for (const { src, snapshot } of Object.values(children)) {
       const logic = logicOf(machine, src);
-      const { origin, context } = snapshot;
-      // A child's context usually has the same fields as an input that is not stored.
-      const childInput = () => (origin ? inputFrom(origin, undefined, context) : context);
-      if (isMachine(logic)) this.#warnOfFields(path, logic, snapshot, childInput);
+      const { origin } = snapshot;
+      const childInput = origin && (() => inputFrom(origin, undefined, snapshot.context));
+      if (isMachine(logic)) yield* this.#differences(logic, snapshot, childInput, isFitted);
     }
   }
 
@@ -285,7 +314,7 @@ export class Check {
    * uses an empty context.
    */
   stateNames(root: OldState): void {
-    const { migrate = (snapshot) => snapshot } = this.#options;
+    const { migrate = (snapshot: object) => snapshot } = this.#options;
     for (const { leaf, value = {} } of leafStatesIn(root)) {
       if (leaf.type === 'final' && !leaf.id.includes('.')) continue;
       const snapshot = { status: 'active', value, context: {}, children: {}, historyValue: {} };
@@ -391,44 +420,9 @@ export class Check {
   }
 }
 
-/** A field from a helper or a spread leaves the fingerprint unchanged, so the record is not fitted. */
-function unnoticedFields(
-  machine: AnyStateMachine,
-  saved: SavedMachine,
-  input?: () => unknown,
-): string[] {
-  if (saved.status !== 'active') return [];
-  const own = initialFields(
-    () => input && (initialContext(machine, input) as Fields),
-    saved.context,
-  )
-    .filter(({ value, isNew }) => isNew && value !== undefined)
-    .map(
-      ({ name }) =>
-        `machine ${machine.id}: stored actors get the context field ${name} only with a higher version and \`migrate\``,
-    );
-
-  const below = Object.values(saved.children ?? {}).flatMap(({ src, snapshot }) => {
-    const logic = logicOf(machine, src);
-    const { origin, context } = snapshot;
-    const childInput = origin && (() => inputFrom(origin, undefined, context));
-    return isMachine(logic) ? unnoticedFields(logic, snapshot, childInput) : [];
-  });
-  return [...new Set([...own, ...below])];
-}
-
-/** Returns undefined if the context cannot be built from this input alone. */
-function initialContext(machine: AnyStateMachine, input: () => unknown): object | undefined {
-  const { context } = machine.config as { readonly context?: unknown };
-  try {
-    const scope = () => ({ input: input() ?? {}, spawn: () => {}, self: { id: '' } });
-    return { ...((typeof context === 'function' ? context(scope()) : context) as object) };
-  } catch {
-    return undefined;
-  }
-}
-
-function headOf(text: string): Partial<DurableRecord & { readonly snapshot: SavedMachine }> {
+function headOf(
+  text: string,
+): Partial<DurableRecord & { readonly snapshot: SavedMachine; readonly validated: string[] }> {
   try {
     return { ...(JSON.parse(text) as object) };
   } catch {

@@ -21,6 +21,7 @@ const schema = z.object({
   root: state,
   saved: z.array(record).optional(),
   finishing: z.array(z.string()).optional(),
+  shapes: z.record(z.string(), z.record(z.string(), z.string())).optional(),
 });
 
 /** Throws MESH_ERR_CHART_OLD if the text is not a chart. */

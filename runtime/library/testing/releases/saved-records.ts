@@ -26,6 +26,7 @@ import {
   type SavedChild,
   type SavedMachine,
 } from '../../../../supervisor/durable/releases/fit.ts';
+import { conformed, schemaOf } from '../../../../supervisor/durable/releases/context-schema.ts';
 import { releaseOf } from '../../../../supervisor/durable/releases/release.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { chartOf, type Chart } from '../../charts/chart.ts';
@@ -33,6 +34,7 @@ import { chartError } from '../../charts/errors.ts';
 import { checkModel, withChildMachines } from '../check-names.ts';
 import { exploreModel, stateKey, type ModelOptions } from '../model-paths.ts';
 import { bareEvents } from '../test-machine.ts';
+import { shapesOf, type Shapes } from './context-shape.ts';
 import { finishingStates, leafNodesOf } from './finishing.ts';
 import { checkOptions } from '../../../system/check-options.ts';
 
@@ -44,6 +46,8 @@ export interface SavedRelease extends Chart {
   readonly saved: readonly object[];
   /** The leaf states from which the machine can reach a final state. */
   readonly finishing: readonly string[];
+  /** The type of each path in the initial context of each machine. */
+  readonly shapes?: Shapes;
 }
 
 export interface SavedReleaseOptions {
@@ -83,10 +87,29 @@ export function savedRelease(
       );
   }
   const saved = snapshotsOf(machine, reached, model ?? {}, [machine]).map((snapshot) => {
-    const record = recordOf(machine, snapshot, version);
+    const validated = validatedIn(machine, snapshot);
+    const record = {
+      ...recordOf(machine, snapshot, version),
+      ...(validated.length > 0 && { validated }),
+    };
     return JSON.parse(toPlainJson(machine.id, record, actorIdsOf(snapshot))) as object;
   });
-  return { ...chartOf(machine), saved, finishing: finishingStates(machine) };
+  return {
+    ...chartOf(machine),
+    saved,
+    finishing: finishingStates(machine),
+    shapes: shapesOf(machine),
+  };
+}
+
+/** A generated context may be unrealistic, so the next schema can refuse it only if this one accepts it. */
+function validatedIn(logic: unknown, { context = {}, children = {} }: SavedMachine): string[] {
+  if (!isMachine(logic)) return [];
+  const isValid = schemaOf(logic) && conformed(logic, context).type === 'valid';
+  const below = Object.values(children).flatMap(({ src, snapshot }) =>
+    validatedIn(logicOf(logic, src), snapshot),
+  );
+  return isValid ? [logic.id, ...below] : below;
 }
 
 function explore(machine: AnyStateMachine, model: ReleaseModel): Found[] {

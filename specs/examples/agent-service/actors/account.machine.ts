@@ -3,19 +3,25 @@
  * tokens before each turn and settles afterwards, so parallel runs cannot spend the same tokens.
  */
 import { assertEvent, assign, enqueueActions, setup } from 'xstate';
-import type { AccountEvent, RunSummary } from './messages.ts';
+import { z } from 'zod';
+import type { AccountEvent } from './messages.ts';
 
 export const TOKENS_PER_DAY = 500_000;
 const TOKENS_PER_TURN = 50_000;
 const DAY_MS = 86_400_000;
 
-interface AccountContext {
-  spent: number;
+/** Each restore checks the stored account, and fills in the defaults of fields that a release adds. */
+const accountSchema = z.object({
+  spent: z.number(),
   /** The allowances of the turns in progress, by run. */
-  reserved: Record<string, number>;
+  reserved: z.record(z.string(), z.number()),
   /** The most recently active run is last. */
-  runs: RunSummary[];
-}
+  runs: z.array(
+    z.object({ id: z.string(), title: z.string(), status: z.enum(['working', 'waiting', 'idle']) }),
+  ),
+});
+
+type AccountContext = z.infer<typeof accountSchema>;
 
 function availableTokens({ spent, reserved }: AccountContext): number {
   const committed = Object.values(reserved).reduce((sum, tokens) => sum + tokens, spent);
@@ -24,6 +30,7 @@ function availableTokens({ spent, reserved }: AccountContext): number {
 
 export const accountMachine = setup({
   types: {} as { context: AccountContext; events: AccountEvent },
+  schemas: { context: accountSchema },
   actions: {
     reserve: enqueueActions(({ context, event, enqueue }) => {
       assertEvent(event, 'reserve');
