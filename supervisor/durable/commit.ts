@@ -67,8 +67,7 @@ export class PendingCommit {
     this.#actor = actor;
   }
 
-  /** Reading this makes the commit dirty. */
-  get dirty(): Dirty {
+  markDirty(): Dirty {
     return (this.#dirty ??= new Dirty());
   }
 
@@ -101,7 +100,7 @@ export class PendingCommit {
   }
 
   addTurn(isAwaited: boolean): void {
-    this.dirty.turns++;
+    this.markDirty().turns++;
     if (this.#sealsEachTurn) this.seal();
     this.#actor.persistence.markChanged(this.#actor, isAwaited);
   }
@@ -109,7 +108,7 @@ export class PendingCommit {
   addToLog(entries: string[]): void {
     if (entries.length === 0 || !this.#actor.life.storesSteps) return;
     this.open.log = joined(this.open.log ?? [], entries);
-    this.dirty.isChanged = true;
+    this.markDirty().isChanged = true;
   }
 
   addId(id: string, type?: string): void {
@@ -133,7 +132,7 @@ export class PendingCommit {
   /** Saves the outcome of an event, unless the event has one or is not applied. */
   addOutcome(id: string, outcome: Outcome): void {
     if (!this.#actor.life.storesSteps || outcomeIn(this.ids, id) !== undefined) return;
-    (this.dirty.outcomes ??= []).push([id, outcome]);
+    (this.markDirty().outcomes ??= []).push([id, outcome]);
     this.#actor.changed();
   }
 

@@ -4,6 +4,7 @@
  */
 import type { EventObject, Snapshot } from 'xstate';
 import type { Cell } from '../delivery/cell.ts';
+import { isResumeCommand } from '../delivery/commands.ts';
 import { invariants } from '../invariants.ts';
 import { REPLY_BUILDERS } from '../reply.ts';
 import { snapshotOf } from '../xstate/internals.ts';
@@ -33,6 +34,8 @@ export interface DeferredEffect {
 interface Request {
   readonly kind: 'action' | 'listener for' | 'start of';
   readonly name: string;
+  /** The type of an action's event, which helps to find an inline action. */
+  readonly on: string | undefined;
   /** Its place among the events of the actor's machines, as in `Cell.moment`. */
   readonly moment: number;
   /** For an action, the end of its step. */
@@ -66,7 +69,14 @@ export class Effects {
   deferAction(cell: Cell, action: CustomAction): void {
     const { exec, info, type } = action;
     const buildReply = exec && REPLY_BUILDERS.get(exec);
-    if (!buildReply) return this.defer(cell, 'action', type, () => this.#perform(cell, action));
+    if (!buildReply)
+      return this.defer(
+        cell,
+        'action',
+        type,
+        () => this.#perform(cell, action),
+        eventTypeOf(action),
+      );
 
     // A reply to another process is committed as a message, together with the state that produced it.
     const { replyTo } = (info as { event: { replyTo?: string } }).event;
@@ -76,14 +86,14 @@ export class Effects {
   }
 
   /** Runs the user's code after the commit, in the present asynchronous context. */
-  defer(cell: Cell, kind: Request['kind'], name: string, code: () => void): void {
+  defer(cell: Cell, kind: Request['kind'], name: string, code: () => void, on?: string): void {
     const late = this.#late;
     // The direct reaction to a late event belongs to that event's moment.
     const moment = late?.since === this.#moment ? late.sender.moment : ++this.#moment;
     const end = kind === 'action' ? (this.#stepEnd ??= changeOf(undefined)) : undefined;
     const context = cell.host.capture();
     const run = context ? () => context.runInAsyncScope(code) : code;
-    this.#actor.addEffect(cell, run, { kind, name, moment, end });
+    this.#actor.addEffect(cell, run, { kind, name, on, moment, end });
   }
 
   run({ cell, run, request }: DeferredEffect): void {
@@ -101,7 +111,7 @@ export class Effects {
       if (cell.parent && request?.kind === 'action')
         this.#actor.warn(
           'throws',
-          `The action "${request.name}" of ${cell.path} threw after the commit, so the rest of its step has already happened. To fail the whole step, throw in a guard or an \`assign\`.`,
+          `The action "${request.name}" of ${cell.path} on ${request.on} threw after the commit, so the rest of its step has already happened. To fail the whole step, throw in a guard or an \`assign\`.`,
         );
       if (cell.exit) persistence.host.reportStrayError(cell.path, error);
       else persistence.host.fail(cell, error);
@@ -178,8 +188,8 @@ export class Effects {
     this.beforeChange(cell);
     const sentBy = this.#senders?.get(event)?.shift();
     if (sentBy) this.#late = { type: event.type, sender: sentBy, since: ++this.#moment };
-    // The place of an event does not matter if the machine always ignores it.
-    if (!mayHandle(internals(cell.actor).logic, event.type)) return;
+    // The place of an event does not matter if the machine always ignores it, or XState would not send it.
+    if (!mayHandle(internals(cell.actor).logic, event.type) || isResumeCommand(event)) return;
 
     const late = this.#late;
     if (late === undefined) {
@@ -196,14 +206,14 @@ export class Effects {
   /** Warns that another event has come before one that an effect has sent. */
   overtaken(type: string, sender = this.#running): void {
     if (!sender) return;
-    const { kind, name } = sender;
+    const { kind, name, on } = sender;
     const remedy =
       kind === 'start of'
-        ? 'Let the machine keep such events until it is ready for them, or send the event with `raise` on entry.'
+        ? 'Send the event with `raise` on entry instead, or make sure that the order does not matter.'
         : 'Use `raise` or `sendTo` instead.';
     this.#actor.warn(
       `late ${kind} ${kind === 'action' ? name : ''}`,
-      `In ${this.#actor.path}, the ${kind} "${name}" sent ${type} after the commit, so another event came first. XState would keep their order. ${remedy}`,
+      `In ${this.#actor.path}, the ${kind} "${name}"${on ? ` on ${on}` : ''} sent ${type} after the commit, so another event came first. XState would keep their order. ${remedy}`,
     );
   }
 
@@ -217,6 +227,8 @@ export class Effects {
     this.#lastChange = change;
   }
 }
+
+const eventTypeOf = ({ info }: CustomAction): string => (info as { event: EventObject }).event.type;
 
 const changeOf = (cell: Cell | undefined): Change => ({
   cell,

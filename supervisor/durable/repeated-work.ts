@@ -32,29 +32,30 @@ export class RepeatedWork {
   readonly #chains = new WeakMap<Work, Chain>();
   /** The actors that have got a listed message that is not stored. */
   readonly #recipients = new Set<Cell>();
-  /** The latest step, if it belongs to a chain, and the work that was pending before it. */
-  #step:
-    | { readonly chain: Chain; readonly name: string; readonly before: Map<Work, string> }
-    | undefined;
+  /** The latest step, if it belongs to a chain. `cause` names its work, and whether that has failed. */
+  #step: { readonly chain: Chain; readonly cause: string } | undefined;
   /** The record from before `mesh.stop`, and whether its lists have grown since the last write. */
   #shutdown: { readonly text: string; readonly sent: object; isChanged: boolean } | undefined;
 
   constructor(top: Cell, deadlines: Deadlines, sent: DurableRecord['sent'] = {}) {
     this.#top = top;
     this.#deadlines = deadlines;
+    deadlines.onSet = (deadline) => this.started(deadline);
     for (const [work, key] of this.#pending())
       if (Array.isArray(sent[key])) this.#chains.set(work, { position: 0, skipped: sent[key] });
   }
 
+  #nameOf({ path }: Cell): string {
+    return path.slice(this.#top.path.length);
+  }
+
   /** Returns each pending promise and timer, with a key that a restore does not change. */
   #pending(): Map<Work, string> {
-    const nameOf = ({ path }: Cell): string => path.slice(this.#top.path.length);
     const pending = new Map<Work, string>();
-    for (const cell of descendantsOf(this.#top))
-      if (isPromiseLogic(internals(cell.actor).logic) || hasCall(cell))
-        pending.set(cell, nameOf(cell));
+    for (const cell of descendantsOf(this.#top).filter(isPromise))
+      pending.set(cell, this.#nameOf(cell));
     for (const [cell, deadline] of this.#deadlines.all())
-      pending.set(deadline, `${nameOf(cell)} ${deadline.event.type}@${deadline.dueAtMs}`);
+      pending.set(deadline, `${this.#nameOf(cell)} ${deadline.event.type} ${deadline.dueAtMs}`);
     return pending;
   }
 
@@ -72,31 +73,30 @@ export class RepeatedWork {
     this.#shutdown = { text, sent, isChanged: false };
   }
 
-  beginStep(cause: Work): void {
-    this.#endStep();
-    const chain = this.#chains.get(cause);
-    if (!chain) return;
-
-    const before = this.#pending();
-    this.#step = { chain, name: before.get(cause)?.replace(/@[\d.]+$/, '') ?? '', before };
+  /** `cell` is the promise that gets an event, or the machine whose `deadline` has sent one. */
+  beginStep(cell: Cell, type: string, deadline?: Deadline): void {
+    const chain = this.#chains.get(deadline ?? cell);
+    const isWork = chain && (deadline || isPromise(cell));
+    this.#step = isWork ? { chain, cause: `${this.#nameOf(cell)} ${type}` } : undefined;
   }
 
-  #endStep(): void {
-    if (!this.#step) return;
-    const { chain, before } = this.#step;
-    this.#step = undefined;
-
-    const next = { ...chain, position: chain.position + 1 };
-    if (!next.noted && next.skipped.every(([position]) => position < next.position)) return;
-    for (const work of this.#pending().keys()) if (!before.has(work)) this.#chains.set(work, next);
+  /** Called for each new child and timer. */
+  started(work: Work): void {
+    const { chain } = this.#step ?? {};
+    if (chain?.noted || chain?.skipped.some(([position]) => position > chain.position))
+      this.#chains.set(work, { ...chain, position: chain.position + 1 });
   }
 
-  /** Whether an earlier incarnation has sent this message of the running step. Each entry counts once. */
+  /**
+   * Whether an earlier incarnation has sent this message of the running step. Each entry counts once.
+   * The fields of the event are not compared, because they often hold a new result or the time.
+   */
   takeSent(path: string, type: string): boolean {
     if (!this.#step) return false;
-    const { chain, name } = this.#step;
+    const { chain, cause } = this.#step;
     const at = chain.skipped.findIndex(
-      ([position, message]) => position === chain.position && message === `${name} ${path} ${type}`,
+      ([position, message]) =>
+        position === chain.position && message === `${cause} ${path} ${type}`,
     );
     return at >= 0 && chain.skipped.splice(at, 1).length > 0;
   }
@@ -109,8 +109,8 @@ export class RepeatedWork {
   /** Lists a message of the running step in the record. Returns the function that undoes this. */
   note(path: string, type: string, unstoredAt: Cell | undefined): () => void {
     if (unstoredAt) this.#recipients.add(unstoredAt);
-    const { chain, name } = this.#step ?? {};
-    chain?.noted?.push([chain.position, `${name} ${path} ${type}`]);
+    const { chain, cause } = this.#step ?? {};
+    chain?.noted?.push([chain.position, `${cause} ${path} ${type}`]);
     if (this.#shutdown) this.#shutdown.isChanged = true;
     return () => chain?.noted?.pop();
   }
@@ -133,7 +133,6 @@ export class RepeatedWork {
 
   /** Returns the messages that the pending work has yet to leave out. */
   stored(): DurableRecord['sent'] {
-    this.#endStep();
     const lists = [...this.#pending()].flatMap(([work, key]) => {
       const { position: first = 0, skipped = [] } = this.#chains.get(work) ?? {};
       const left = skipped.filter(([position]) => position >= first);
@@ -143,3 +142,6 @@ export class RepeatedWork {
     return lists.length > 0 ? Object.fromEntries(lists) : undefined;
   }
 }
+
+const isPromise = (cell: Cell): boolean =>
+  isPromiseLogic(internals(cell.actor).logic) || hasCall(cell);

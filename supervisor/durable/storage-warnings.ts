@@ -222,10 +222,11 @@ export function performOnOlder(actor: DurableActor, action: CustomAction, curren
   else if (nested) nested.checkForChange();
 }
 
-const warnOfChange = ({ lossPolicy, tag }: DurableActor, actions: string): void =>
-  lossPolicy.onLoss?.(`${tag.machine} context`, [
-    `some of the changes that the action "${actions}" makes without \`assign\`, because it runs after the commit`,
-  ]);
+const warnOfChange = (actor: DurableActor, actions: string): void =>
+  actor.warn(
+    'in place',
+    `A stored ${actor.tag.machine} context of ${actor.path} loses some of the changes that the action "${actions}" makes without \`assign\`, because it runs after the commit. Use \`assign\` instead.`,
+  );
 
 const sizeOf = (value: object): number =>
   Array.isArray(value)

@@ -93,7 +93,7 @@ export class Turns {
     if (isStopCommand(event) && cell === actor.life.cell) actor.beginShutdown(cell);
     const deadline = source === undefined ? undefined : actor.deadlines.find(source, event);
     const input = deadline !== undefined ? 'timer' : inputOf(cell, source, event);
-    if (input === 'result') actor.commit.dirty.hasResult = true;
+    if (input === 'result') actor.commit.markDirty().hasResult = true;
 
     const before = snapshotOf(cell.actor);
     const turn = this.#begin(input, cell, source, event, before);
@@ -128,7 +128,7 @@ export class Turns {
     if (cell.top.exit?.type === 'error') return;
 
     const { commit } = this.#actor;
-    commit.dirty.isChanged ||= turn.hasJoined;
+    commit.markDirty().isChanged ||= turn.hasJoined;
     commit.addTurn(false);
   }
 
@@ -258,7 +258,7 @@ export class Turns {
       return;
     }
 
-    const { dirty } = commit;
+    const dirty = commit.markDirty();
     // A callback has no state, but the record must lose the deadline.
     if (hasJoined || input === 'timer' || hasState(cell) || hasCall(cell)) dirty.isChanged = true;
     if (invariants.isOn && contextIn(before) !== contextIn(snapshotOf(cell.actor)))
@@ -323,7 +323,7 @@ export class Turns {
     // that cannot be written crashes the actor again, and must not be tried again.
     const keepsResult = turn?.input === 'result' && this.#canKeepResult(cell);
     if (keepsResult && !life.writeError && plainJsonOf(turn.event) !== undefined)
-      commit.dirty.isChanged = true;
+      commit.markDirty().isChanged = true;
     this.#actor.markStopping();
 
     // The restart must not load the record from before the event.

@@ -6,13 +6,25 @@
  * A durable actor undoes a whole turn if it crashes, but keeps an event that threw in a turn of its
  * own. Its machines therefore leave their queued events until the open turn ends. If the turn goes on
  * to do something that those events must precede, `catchUp` runs them within it.
+ *
+ * A step has two limits. A slow loop is suspended, so that other actors and the event loop run, and
+ * continues in the same order. An exchange beyond the budget of events yields to the actor's inputs.
  */
 import type { AnyActorRef, EventObject } from 'xstate';
+import type { Clock } from '../../machines/kernel/clock.ts';
 import type { Cell, Deliver, Delivery, QueuedEvent } from '../delivery/cell.ts';
-import { SLICE_EVENTS_MAX, type RunQueue } from '../delivery/run-queue.ts';
+import { SLICE_EVENTS_MAX, SLICE_MS, type RunQueue } from '../delivery/run-queue.ts';
 import { invariants } from '../invariants.ts';
+import { isRunning } from './child-errors.ts';
 import { descendantsOf } from './child-machines.ts';
-import { NOT_STARTED, RUNNING, internals, isMachine, type ActorInternals } from './shape.ts';
+import {
+  NOT_STARTED,
+  RUNNING,
+  STOPPED,
+  internals,
+  isMachine,
+  type ActorInternals,
+} from './shape.ts';
 
 /** Deeper deliveries are queued, before they overflow the stack. */
 const DEPTH_MAX = 64;
@@ -30,11 +42,19 @@ export class Step {
   #depth = 0;
   /** The busy machines that the running code has yet to finish, in XState's order. */
   #unfinished: Cell[] | undefined = undefined;
+  /** When the step first looked at the clock. */
+  #timedFromMs: number | undefined = undefined;
+  /** The suspended machines of each actor, in XState's order. */
+  readonly #suspended = new WeakMap<Cell, Cell[]>();
+  /** The size of a suspended step, by the event with which it continues. */
+  readonly #sizes = new WeakMap<object, number>();
+  readonly #clock: Clock;
   readonly #queue: RunQueue;
   readonly #handle: Deliver;
 
   /** `handle` gives one event to a machine. */
-  constructor(queue: RunQueue, handle: Deliver) {
+  constructor(clock: Clock, queue: RunQueue, handle: Deliver) {
+    this.#clock = clock;
     this.#queue = queue;
     this.#handle = handle;
   }
@@ -58,16 +78,32 @@ export class Step {
     const mustQueue = isStarted ? cell.activity === 'busy' : isMachine(actor.logic);
 
     // XState may stop a child right after its parent's event, so that event never waits for a lane.
-    if (!mustQueue && (actor._parent === source || !isStarted)) return this.run(cell, entry);
+    if (!mustQueue && (actor._parent === source || !isStarted)) {
+      if (cell.hasInner) this.#deliverQueued(cell);
+      if (actor._processingStatus !== STOPPED) this.run(cell, entry);
+      return;
+    }
 
     const isIdle = !mustQueue && cell.activity === 'idle' && !cell.hasInner;
     if (isIdle && this.#mayContinue(cell)) return this.deliverAs(cell, entry);
 
     const queued = cell.postInner(entry.source, event);
     cell.durability?.undo.posted(cell, queued);
+    if (cell.activity === 'suspended') cell.schedule();
     if (!isIdle) return;
     cell.activity = 'busy';
     (this.#unfinished ??= []).push(cell);
+  }
+
+  /** Delivers the events that an earlier step has left, but not those that they cause, which may never end. */
+  #deliverQueued(cell: Cell): void {
+    const left = new Set(cell.unread().filter(({ isInner }) => isInner));
+    while (isRunning(cell)) {
+      const entry = cell.remove((queued) => left.has(queued));
+      if (!entry) return;
+      cell.durability?.undo.taken(cell, entry);
+      this.deliverAs(cell, entry);
+    }
   }
 
   #mayContinue({ durability }: Cell): boolean {
@@ -88,6 +124,7 @@ export class Step {
     this.top = top;
     this.size = 1;
     this.#budget = SLICE_EVENTS_MAX;
+    this.#timedFromMs = undefined;
     cell.activity = 'busy';
     try {
       top.durability?.beginStep(cell, isStart ? undefined : input);
@@ -95,17 +132,40 @@ export class Step {
       else this.#handle(cell, input);
     } finally {
       if (this.#unfinished === undefined && !cell.hasInner) cell.activity = 'idle';
-      else this.#end(cell, isStart);
+      else this.#end(cell, input);
       this.top = undefined;
       if (invariants.isOn) checkEnd(top);
     }
   }
 
-  #end(cell: Cell, isStart: boolean): void {
+  #end(cell: Cell, input: Input): void {
     (this.#unfinished ??= []).push(cell);
+    this.size += this.#sizes.get(input) ?? 0;
     // What follows the start is not part of it, and must not make it fail.
-    if (isStart) for (const machine of this.#take()) this.#suspend(machine);
-    else this.#finish(cell);
+    if (typeof input !== 'function') this.#finish(cell);
+    if (this.#unfinished === undefined) return;
+
+    const cells = this.#take();
+    if (cells[0]?.oldest) this.#sizes.set(cells[0].oldest, this.size);
+    this.suspend(cell.top, cells);
+  }
+
+  /** Leaves the inner events of these machines to their lanes, which take them in this order. */
+  suspend(top: Cell, cells: readonly Cell[]): void {
+    for (const cell of new Set([...cells, top])) {
+      // A machine that has yet to start gets its events when it does.
+      const isStarted = internals(cell.actor)?._processingStatus !== NOT_STARTED;
+      cell.activity = isStarted ? 'suspended' : 'idle';
+      if (isStarted) cell.schedule();
+    }
+    this.#suspended.set(top, [...cells, ...(this.#suspended.get(top) ?? [])].filter(isWaiting));
+  }
+
+  /** Whether another machine of a suspended step comes before this one. */
+  mustWait(cell: Cell): boolean {
+    const first = this.#suspended.get(cell.top)?.find(isWaiting);
+    if (!first) this.#suspended.delete(cell.top);
+    return first !== undefined && first !== cell;
   }
 
   #continue(cell: Cell, input: Input): void {
@@ -153,15 +213,20 @@ export class Step {
     if (this.#unfinished !== undefined && this.#depth < DEPTH_MAX) this.#finish(undefined);
   }
 
-  /** `current` is the machine to which errors are already attributed. */
+  /** `current` is the machine to which errors are already attributed. Without one, the step cannot be suspended. */
   #finish(current: Cell | undefined): void {
     const stack = this.#take().toReversed();
     for (let cell = stack.at(-1); cell !== undefined; cell = stack.at(-1)) {
       if (!this.#canHandleNext(cell)) {
         stack.pop();
-        if (cell.hasInner) this.#suspend(cell);
-        else cell.activity = 'idle';
+        cell.activity = 'idle';
+        if (cell.hasInner && internals(cell.actor)._processingStatus !== NOT_STARTED)
+          cell.schedule();
         continue;
+      }
+      if (current !== undefined && this.size > 2 && this.#isSlowLoop(cell)) {
+        this.#unfinished = stack.toReversed();
+        return;
       }
 
       const entry = cell.take() as QueuedEvent;
@@ -191,23 +256,24 @@ export class Step {
     return false;
   }
 
-  /** Leaves the machine's queued events to its lane. */
-  #suspend(cell: Cell): void {
-    // A machine that has yet to start gets them when it does.
-    const isStarted = internals(cell.actor)._processingStatus !== NOT_STARTED;
-    if (isStarted) cell.suspend();
-    else cell.activity = 'idle';
+  /** A commit can come while a step is suspended, so an exchange between machines always finishes. */
+  #isSlowLoop({ oldest, actor }: Cell): boolean {
+    if (oldest?.source !== undefined && oldest.source !== actor) return false;
+    const nowMs = this.#clock.monotonicNow();
+    return nowMs - (this.#timedFromMs ??= nowMs) >= SLICE_MS;
   }
 }
 
+const isWaiting = (cell: Cell): boolean =>
+  cell.activity === 'suspended' && cell.hasInner && isRunning(cell);
+
 function checkEnd(top: Cell): void {
   for (const cell of [top, ...descendantsOf(top)]) {
-    const isRunning = internals(cell.actor)?._processingStatus === RUNNING && !top.exit;
     const kinds = cell.hasInner ? Array.from(cell.unread(), ({ isInner }) => Number(isInner)) : [];
     invariants.check(!/10+1/.test(kinds.join('')), 'An input is between inner events.', cell.path);
     invariants.check(cell.activity !== 'busy', 'A machine is busy after its step.', cell.path);
     invariants.check(
-      !isRunning || !cell.hasInner || cell.isScheduled,
+      !cell.hasInner || !isRunning(cell) || cell.isScheduled,
       'A machine has an inner event that nothing will deliver.',
       cell.path,
     );

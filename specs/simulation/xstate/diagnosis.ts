@@ -23,9 +23,13 @@ const hasMore = ({ actual, expected }: Evidence, word: string): boolean =>
 const isShorter = (text: string, other: string): boolean =>
   text === ABSENT || (other !== ABSENT && text.length < other.length);
 
-/** XState cancels only the newest timer with each ID when a child stops. */
-const leaksTimer = ({ uses, actual, expected }: Evidence): boolean =>
-  uses('timerId') && uses('delayedSend') && uses('machine') && isShorter(actual, expected);
+/** When a machine ends, XState cancels only its newest timer with each ID, and may leave a system ID taken. */
+const leaks = ({ uses, actual, expected }: Evidence): boolean =>
+  (uses('timerId') &&
+    uses('delayedSend') &&
+    uses('machine', 'crash') &&
+    isShorter(actual, expected)) ||
+  count(expected, 'already exists') > count(actual, 'already exists');
 
 const isManagedCall = ({ uses, actual, expected }: Evidence): boolean =>
   uses(...CALL_KINDS) &&
@@ -41,7 +45,7 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'orphans-are-stopped': (found) =>
       found.fact === 'running'
         ? isShorter(found.actual, found.expected)
-        : (hasMore(found, ' ends') && !hasMore(found, ' starts')) || leaksTimer(found),
+        : (hasMore(found, ' ends') && !hasMore(found, ' starts')) || leaks(found),
     'calls-are-managed': isManagedCall,
   },
   stored: {

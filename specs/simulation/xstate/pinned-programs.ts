@@ -337,6 +337,15 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       states: { m0: { on: { a: 'm1' } }, m1: { always: 'm2' }, m2: {} }`,
     script: A,
   },
+  'parent-timer-overtakes-child': {
+    mode: 'keyed',
+    child: "after: { 10: { actions: sendParent({ type: 'up' }) } }",
+    main: `
+      invoke: { src: 'child' },
+      after: { 10: { actions: seen('due') } },
+      on: { up: { actions: seen('up') } }`,
+    script: '{ wait: 15 }',
+  },
   'second-after-is-dropped': {
     mode: 'restored',
     main: `

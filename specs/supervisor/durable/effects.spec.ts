@@ -103,7 +103,12 @@ describe.each(['durable', 'keyed'])('in a %s actor', (kind) => {
     const sending = (actions) => machineOf({ on: { ...logged, go: { actions } } });
 
     it.each([
-      ['an outside event', sending(sendOwn), ['go', 'other'], /action "sendOwn" sent own.*`raise`/],
+      [
+        'an outside event',
+        sending(sendOwn),
+        ['go', 'other'],
+        /action "sendOwn" on go sent own.*`raise`/,
+      ],
       [
         'a later `sendTo`',
         sending([sendOwn, sendTo(({ self }) => self, { type: 'other' })]),

@@ -7,6 +7,7 @@ import { settle } from '../../support/virtual-clock.ts';
 
 const tell = (type: string, options?) =>
   sendTo(({ system }) => system.get('root/ledger'), { type }, options);
+const succeed = (clock) => new Promise((resolve) => clock.setTimeout(resolve, 100));
 const BATCHED = { from: 'snapshot', durability: { everyMs: 10, everyEvents: 1 } };
 
 /** Each state sends `paid` once, after 100 ms. */
@@ -24,12 +25,15 @@ const WORK = {
 };
 
 /** Runs one process after another on the same journal. The shutdown of `shop` waits for its work. */
-function shopOf(working, { ledger = 'snapshot', resume = 'snapshot', isLedgerFirst = true } = {}) {
+function shopOf(
+  working,
+  { ledger = 'snapshot', resume = 'snapshot', isLedgerFirst = true, src = succeed } = {},
+) {
   const journal = new MemoryJournal();
   const received = [];
   let world;
 
-  const slow = fromPromise(() => new Promise((resolve) => world.clock.setTimeout(resolve, 100)));
+  const slow = fromPromise(() => src(world.clock));
   const logic = createMachine({
     id: 'shop',
     context: { isStopping: false },
@@ -123,6 +127,20 @@ describe('the promise of a restored actor', () => {
     await shop.wait();
     await shop.stop();
     expect(shop.received).toEqual(['paid', 'bye']);
+  });
+
+  it('sends a message of the same type after another outcome', async () => {
+    const outcomes = [new Error('interrupted')];
+    const src = (clock) =>
+      new Promise((resolve, reject) =>
+        clock.setTimeout(() => (outcomes.length > 0 ? reject(outcomes.pop()) : resolve(1)), 100),
+      );
+    const report = { target: 'paid', actions: tell('outcome') };
+    const shop = shopOf({ invoke: { src: 'slow', onDone: report, onError: report } }, { src });
+    await payDuringShutdown(shop);
+    await shop.wait();
+    await shop.stop();
+    expect(shop.received).toEqual(['outcome', 'bye', 'outcome']);
   });
 
   it('does not keep a new promise with its id from sending', async () => {

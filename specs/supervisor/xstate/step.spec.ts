@@ -1,6 +1,8 @@
 /** The limits of a step, which generated programs are too small to reach. */
 import { describe, expect, it } from 'vitest';
 import { assign, createActor, enqueueActions, forwardTo, sendParent, sendTo } from 'xstate';
+import { createTree } from '../../../supervisor/index.ts';
+import { VirtualClock, settle } from '../../support/virtual-clock.ts';
 import { ACTOR, bug, log, machineOf, releases, wrapped } from '../../support/durable/family.ts';
 
 const self = ({ self }) => self;
@@ -70,6 +72,24 @@ describe.each(['plain', 'batched', 'durable', 'keyed'])('a step of a %s actor', 
     ]);
   });
 
+  it("keeps the order of a parent's events beyond its budget", async () => {
+    const kid = machineOf({
+      on: {
+        begin: { actions: sendParent({ type: 'ready' }) },
+        row: { actions: log() },
+        close: { actions: sendParent(({ context }) => ({ type: `rows.${context.log.length}` })) },
+      },
+    });
+    const on = {
+      begin: { actions: forwardTo('kid') },
+      ready: { actions: times(2500, () => sendTo('kid', { type: 'row' })) },
+      close: { actions: forwardTo('kid') },
+      'rows.*': { actions: log() },
+    };
+    const logic = machineOf({ invoke: { id: 'kid', src: 'kid' }, on }, { kid });
+    expect(await logOf(logic, 'begin', 'close')).toEqual(['rows.2500']);
+  });
+
   it('lets an outside event end an endless loop in a child', async () => {
     const kid = machineOf({ entry: toSelf('again'), on: { again: { actions: toSelf('again') } } });
     const states = {
@@ -126,5 +146,44 @@ describe.each(['durable', 'keyed'])('an event that throws in a %s actor', (kind)
     await app.send(ACTOR, 'after');
     await app.tree.advance(60_000);
     expect(await app.logAt(ACTOR)).toEqual(logInXState(logicOf(log()), 'go', 'after'));
+  });
+});
+
+describe.each([0, 1])('a slow loop below %i parents', (depth) => {
+  /** Each round of the loop takes 4 ms. Returns what the actor and another one have handled. */
+  async function run(rounds: number) {
+    const clock = new VirtualClock();
+    const seen = [];
+    const note = ({ event }) => seen.push(event.type);
+    clock.monotonicNow = () => 4 * seen.length;
+
+    const again = { guard: () => seen.length < rounds, actions: [note, toSelf('t.round')] };
+    const looping = machineOf({
+      initial: 'looping',
+      states: {
+        looping: { on: { 't.round': again, 't.quit': { target: 'over', actions: note } } },
+        over: {},
+      },
+    });
+    const children = [
+      { id: 'slow', logic: wrapped(looping, Array(depth).fill('invoke')) },
+      { id: 'other', logic: machineOf({ on: { hello: { actions: note } } }) },
+    ];
+    const tree = createTree({ id: 'app', children }, { clock, random: Math });
+    await tree.start();
+    for (const type of ['t.round', 't.quit']) tree.send('app/slow', { type });
+    tree.send('app/other', { type: 'hello' });
+    while (!seen.includes('t.quit')) await settle();
+    await tree.stop();
+    return seen;
+  }
+
+  it('lets other actors run, but stays ahead of its own next event', async () => {
+    const seen = await run(100);
+    expect([seen.indexOf('hello') < 10, seen.indexOf('t.quit')]).toEqual([true, 100]);
+  });
+
+  it('can be ended although it is endless', async () => {
+    expect((await run(Infinity)).indexOf('t.quit')).toBeLessThan(1100);
   });
 });

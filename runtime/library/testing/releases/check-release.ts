@@ -265,8 +265,9 @@ export class Check {
     yield* warnings;
     yield* this.#differences(this.#machine, saved, input, isFitted);
 
-    // An earlier step of a new actor might have set the field.
-    for (const { machine, field } of saved.status === 'active' ? added : [])
+    // An earlier step of a new actor might have set the field. With a chart of 0.5.0, `migrate` settles that.
+    if (saved.status !== 'active' || (this.#options.migrate && !this.#old.shapes)) return;
+    for (const { machine, field } of added)
       if (field) yield `machine ${machine}: the new context field ${field} gets its initial value`;
   }
 

@@ -1,0 +1,277 @@
+/** A Standard Schema in `schemas.context` validates stored contexts, and supplies their defaults. */
+import { describe, expect, it } from 'vitest';
+import { assign, fromPromise, setup } from 'xstate';
+import { z } from 'zod';
+import { Check } from '../../../../runtime/library/testing/releases/check-release.ts';
+import { checkRelease, savedRelease } from '../../../../runtime/library/testing/index.ts';
+import { conformed } from '../../../../supervisor/durable/releases/context-schema.ts';
+import { ACTOR, log, machineOf, releases, wrapped } from '../../../support/durable/family.ts';
+
+const item = z.object({ price: z.number() });
+const cartOf = (itemSchema, config = {}) =>
+  setup({ schemas: { context: z.object({ items: z.array(itemSchema) }) } }).createMachine({
+    id: 'cart',
+    context: { items: [] },
+    on: {
+      't.add': { actions: assign({ items: ({ context }) => [...context.items, { price: 40 }] }) },
+    },
+    ...config,
+  });
+const withDefault = item.extend({ discount: z.number().default(0) });
+const withRequired = item.extend({ discount: z.number() });
+
+describe('conformed', () => {
+  const check = (context: z.ZodType, stored: object) =>
+    conformed(setup({ schemas: { context } }).createMachine({}), stored);
+  const FILLED = { price: 1, discount: 0 };
+
+  it.each([
+    ['a list', z.array(withDefault), [{ price: 1 }], [FILLED]],
+    ['a dictionary', z.record(z.string(), withDefault), { a: { price: 1 } }, { a: FILLED }],
+    [
+      'a Map',
+      z.map(z.string(), withDefault),
+      new Map([['a', { price: 1 }]]),
+      new Map([['a', FILLED]]),
+    ],
+    ['a Set', z.set(withDefault), new Set([{ price: 1 }]), new Set([FILLED])],
+    ['an object with an unknown field', withDefault, { price: 1, old: 2 }, { ...FILLED, old: 2 }],
+  ])('fills in the defaults in %s', (_, field, stored, filled) => {
+    expect(check(z.object({ field }), { field: stored })).toEqual({
+      type: 'valid',
+      context: { field: filled },
+    });
+  });
+
+  it.each([
+    ['a transform', z.string().trim(), ' text '],
+    ['a default for a stored `undefined`', z.number().default(1), undefined],
+    [
+      'a filter',
+      z.array(withDefault).transform((items) => items.slice(1)),
+      [{ price: 1 }, { price: 2, discount: 5 }],
+    ],
+  ])('does not apply %s', (_, field, stored) => {
+    const context = { field: stored };
+    expect(check(z.object({ field }), context).context).toBe(context);
+  });
+
+  it.each([
+    ['a list', z.array(withRequired), [{ price: 1 }]],
+    ['a dictionary', z.record(z.string(), withRequired), { 'ann@example.org': { price: 1 } }],
+    ['a Map', z.map(z.string(), withRequired), new Map([['ann@example.org', { price: 1 }]])],
+  ])('names the field, but not the key, in %s', (_, carts, stored) => {
+    const { problem } = check(z.object({ carts }), { carts: stored });
+    expect(problem).toMatch(/^the context field carts\.\*\.discount does not match/);
+    expect(problem).not.toContain('ann');
+  });
+
+  it('names a field that has another type, but not its value', () => {
+    const pin = z.number({ error: ({ input }) => `got ${JSON.stringify(input)}` });
+    const { problem } = check(z.object({ user: z.object({ pin }) }), { user: { pin: 'hunter2' } });
+    expect(problem).toBe('the context field user.pin does not match `schemas.context` (got *)');
+  });
+
+  it('skips an asynchronous schema', () => {
+    expect(
+      check(
+        z.object({}).refine(async () => false),
+        {},
+      ).type,
+    ).toBe('unchecked');
+  });
+});
+
+describe.each(
+  ['durable', 'keyed'].flatMap((kind) => [
+    [kind, 0],
+    [kind, 1],
+  ]),
+)('a %s actor below %i parents', (kind, depth) => {
+  const path = depth === 0 ? ACTOR : `${ACTOR}//kid`;
+
+  /** The actor has stored one item under the first release. */
+  async function upgradedTo(logic) {
+    const warnings = [];
+    const app = releases(kind, { logger: ({ message }) => void warnings.push(message) });
+    await app.start(wrapped(cartOf(item), Array(depth).fill('invoke')));
+    await app.send(ACTOR, 't.add');
+    await app.start(wrapped(logic, Array(depth).fill('invoke')));
+    return Object.assign(app, { warnings });
+  }
+
+  it('gets a new default, although nothing else has changed', async () => {
+    await using app = await upgradedTo(cartOf(withDefault));
+    expect((await app.tree.read(path)).context.items).toEqual([{ price: 40, discount: 0 }]);
+    expect(app.warnings).toEqual([]);
+  });
+
+  it('keeps running with a warning if only the schema has changed', async () => {
+    await using app = await upgradedTo(cartOf(withRequired));
+    await app.send(ACTOR, 't.add');
+    expect((await app.tree.read(path)).context.items).toHaveLength(2);
+    expect(app.warnings).toEqual([expect.stringContaining('items.*.discount')]);
+  });
+
+  it('is suspended if the schema of a changed machine fails', async () => {
+    await using app = await upgradedTo(
+      cartOf(withRequired, { initial: 'open', states: { open: {} } }),
+    );
+    await app.send(ACTOR, 'wake');
+    const [report] = app.tree.reports.filter(({ type }) => type === 'set_aside');
+    expect(JSON.stringify(report)).toContain('items.*.discount');
+  });
+});
+
+describe('the release check', () => {
+  /** Checks the record that `before` writes after the events. */
+  async function checked(before, after, ...types: string[]) {
+    await using app = releases('durable');
+    await app.start(before);
+    await app.send(ACTOR, ...types);
+    const check = new Check(savedRelease(before), after, {});
+    check.record(ACTOR, app.journal.load(ACTOR).record);
+    const { findings, warnings } = check.result();
+    return {
+      findings: findings.map(({ what }) => what),
+      warnings: warnings.map(({ what }) => what),
+    };
+  }
+  const withContext = (context, on = {}) => machineOf({ context, on });
+  const regions = (...names) =>
+    machineOf({
+      type: 'parallel',
+      states: Object.fromEntries(names.map((name) => [name, { entry: log() }])),
+    });
+  const skipping = (guard) =>
+    machineOf({ initial: 'a', states: { a: { always: { guard, target: 'b' } }, b: {} } });
+
+  it('refuses a higher version whose schema fails', async () => {
+    const { findings } = await checked(
+      cartOf(item),
+      cartOf(withRequired, { version: '2' }),
+      't.add',
+    );
+    expect(findings).toEqual([expect.stringContaining('items.*.discount')]);
+  });
+
+  it.each([
+    [
+      'a failed schema of an unchanged machine',
+      cartOf(item),
+      cartOf(withRequired),
+      /items\.\*\.discount/,
+    ],
+    ['a new field', withContext({}), withContext({ total: 0 }), /total gets its initial value/],
+    [
+      'a new nested field',
+      withContext({ a: { b: 1 } }),
+      withContext({ a: { b: 1, c: 2 } }),
+      /field a\.c only/,
+    ],
+    [
+      'another type',
+      withContext({ a: { b: 1 } }),
+      withContext({ a: { b: '' } }),
+      /a\.b has the type number, not string/,
+    ],
+    [
+      'a nested field beside one that needs the input',
+      withContext(({ input }) => ({ a: { id: input?.id.trim() } })),
+      withContext(({ input }) => ({ a: { id: input?.id?.trim(), c: 2 } })),
+      /field a\.c only/,
+    ],
+    [
+      '`entry` actions that do not run',
+      regions('a'),
+      regions('a', 'b'),
+      /machine\.b, whose `entry`/,
+    ],
+    ['an enabled `always`', skipping(() => false), skipping(() => true), /`always` of machine\.a/],
+  ])('only warns of %s', async (_, before, after, pattern) => {
+    expect(await checked(before, after, 't.add')).toEqual({
+      findings: [],
+      warnings: [expect.stringMatching(pattern)],
+    });
+  });
+
+  it('is silent about what the actor itself has changed', async () => {
+    const change = { 't.do': { actions: assign({ todo: { b: true }, payment: 'cash' }) } };
+    const context = { todo: { a: true, b: true }, payment: { card: '' } };
+    const after = machineOf({ version: '2', context, on: change });
+    expect(await checked(withContext(context, change), after, 't.do')).toEqual({
+      findings: [],
+      warnings: [],
+    });
+  });
+
+  it('refuses generated records only if the old schema has accepted them', async () => {
+    const model = {
+      samples: [{ type: 't.add' }],
+      stateKey: ({ context }) => String(context.items.length > 0),
+    };
+    const next = cartOf(withRequired, { version: '2' });
+    const unrealistic = cartOf(item, { context: ({ input }) => ({ items: input?.items }) });
+
+    expect((await checkRelease(savedRelease(cartOf(item), { model }), next)).isOk).toBe(false);
+    expect((await checkRelease(savedRelease(unrealistic), next)).isOk).toBe(true);
+  });
+});
+
+describe('a lower version that reads a keyed actor', () => {
+  const versionOf = (version, context) => machineOf({ version, context });
+  const migrating = { resume: { from: 'snapshot', migrate: (snapshot) => snapshot } };
+
+  it.each([
+    ['a `migrate`', { kicked: [] }, migrating],
+    ['no such field', { banned: [] }, {}],
+  ])('gets an error if the higher version has %s', async (_, context, options) => {
+    const child = { ...options };
+    await using app = releases('keyed', { child, logger: () => {} });
+    await app.start(versionOf('2', context));
+    await app.send(ACTOR, 'create');
+    delete child.resume;
+    await app.start(versionOf('1', { kicked: [] }));
+    await expect(app.tree.read(ACTOR)).rejects.toMatchObject({
+      code: 'MESH_ERR_JOURNAL_SNAPSHOT_NEWER',
+    });
+  });
+
+  it('gets the snapshot if the higher version has only added a field', async () => {
+    await using app = releases('keyed', { logger: () => {} });
+    await app.start(versionOf('2', { kicked: ['eve'], topic: '' }));
+    await app.send(ACTOR, 'create');
+    await app.start(versionOf('1', { kicked: [] }));
+    expect((await app.tree.read(ACTOR)).context.kicked).toEqual(['eve']);
+  });
+});
+
+describe.each(['durable', 'keyed'])('a call of a %s actor that `migrate` ends', (kind) => {
+  it.each([
+    [{ status: 'done', output: 'P-17' }, 'done P-17'],
+    [{ status: 'error', error: 'lost' }, 'error lost'],
+  ])('takes its own transition for %j', async (result, entry) => {
+    let runs = 0;
+    const note = (name) =>
+      assign({ log: ({ event }) => [`${name} ${event.output ?? event.error}`] });
+    const invoke = {
+      id: 'ship',
+      src: 'ship',
+      onDone: { actions: note('done') },
+      onError: { actions: note('error') },
+    };
+    const logicOf = (version) =>
+      machineOf({ version, invoke }, { ship: fromPromise(() => new Promise(() => runs++)) });
+    const migrate = (snapshot) => (
+      Object.assign(snapshot.children.ship.snapshot, result),
+      snapshot
+    );
+
+    await using app = releases(kind, { child: { resume: { from: 'snapshot', migrate } } });
+    await app.start(logicOf('1'));
+    await app.send(ACTOR, 'create');
+    await app.start(logicOf('2'));
+    await app.tree.advance(1000);
+    expect([await app.logAt(ACTOR), runs]).toEqual([[entry], 1]);
+  });
+});
