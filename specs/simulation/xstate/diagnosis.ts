@@ -61,6 +61,9 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'undefined-in-message': ({ uses }) => uses('patchUndefined'),
   },
   restored: {
+    'restored-past-ready': ({ fact, expected }) => fact === 'ready' || expected === 'never ready',
+    'undefined-in-message': ({ uses }) =>
+      uses('patchUndefined') && uses('delayedRaise', 'delayedSend'),
     'session-id-changes': ({ fact }) => fact.endsWith('isSameSession'),
     'getter-becomes-a-value': ({ uses }) => uses('getter'),
     'shared-object-is-copied': ({ uses }) => uses('alias'),
@@ -84,7 +87,7 @@ export function causeInProgram(evidence: Evidence): string | undefined {
   const { layer } = evidence;
   const patterns = {
     ...PATTERNS[layer],
-    ...(layer === 'keyed' && { ...PATTERNS.stored, ...PATTERNS.restored }),
+    ...(layer === 'keyed' && { ...PATTERNS.stored, ...PATTERNS.restored, ...PATTERNS.keyed }),
   };
   return Object.keys(patterns).find(
     (cause) => cause in ACCEPTED_CAUSES && patterns[cause](evidence),

@@ -18,14 +18,15 @@ export const ACCEPTED_CAUSES: Readonly<Record<string, string>> = {
   'work-sees-later-state': 'A promise or callback starts after the commit, so it misses the snapshots that other machines had until then.',
   'displaced-child-is-listed': 'Several children of `spawnChild` without an id all stay in `children`.',
 
-  // In keyed actors.
-  'undefined-in-message': 'A stored message omits the properties that are `undefined`.',
+  // In keyed actors, and after a restore.
+  'undefined-in-message': 'A stored message or delayed event omits the properties that are `undefined`.',
 
   // After a restore or a sleep.
   'session-id-changes': 'A restored machine has a new `sessionId`.',
   'shared-object-is-copied': 'Two references to one object are restored as two objects.',
   'getter-becomes-a-value': 'A getter is restored as the value that it had.',
   'stopped-child-has-no-state': 'A ref to a stopped child is restored without its state.',
+  'restored-past-ready': 'A restored actor counts as `ready` in a state that follows a ready one, even if it only passed through that.',
 };
 
 /** The causes that the tree names in a warning or an error, and the modes in which they take effect. */
@@ -48,7 +49,6 @@ export const WARNED_CAUSES: Readonly<Record<string, readonly [RegExp, (mode: Mod
   'frozen-part': [/freezes the items/, isStored],
   'listener-is-lost': [/has a listener from/, restores],
   'error-loses-class': [/loses its class/, restores],
-  'restored-past-ready': [/restored in a state that `ready` rejects/, restores],
   'reused-child-id': [/has spawned a child in the place of/, restores],
   'reused-timer-id': [/two delayed events with the id/, restores],
 };

@@ -332,7 +332,6 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
   'restored-past-ready': {
     mode: 'gatedRestored',
     main: `
-      invoke: { src: 'promise', ${INPUT} },
       initial: 'm0',
       states: { m0: { on: { a: 'm1' } }, m1: { always: 'm2' }, m2: {} }`,
     script: A,
