@@ -22,7 +22,13 @@ import { checkRenamed } from '../../../../supervisor/durable/releases/renamed.ts
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import type { PostgresJournal } from '../../storage/postgres/postgres-journal.ts';
 import type { Chart, ChartState } from '../../charts/chart.ts';
-import { changedPaths, initialContext, missingFields, type Shapes } from './context-shape.ts';
+import {
+  changedPaths,
+  initialContext,
+  isOnlyRemoved,
+  missingFields,
+  type Shapes,
+} from './context-shape.ts';
 import { canFinish, stateIn } from './finishing.ts';
 import { assertStorable } from './storable.ts';
 import { fields } from '../../../../machines/kernel/unknown-keys.ts';
@@ -280,14 +286,15 @@ export class Check {
   ): Generator<string> {
     // A child's context usually has the same fields as an input that is not stored.
     const initial = initialContext(machine, input ?? (() => context));
+    const shape = this.#old.shapes?.[machine.id];
     // A renamed field keeps its stored value under the old name, where the new code does not look.
     const found = Object.entries(context)
       .filter(
         ([field, stored]) => initial && stored !== undefined && !Object.hasOwn(initial, field),
       )
+      .filter(([field]) => !isOnlyRemoved(field, initial ?? {}, shape))
       .map(([field]) => `the stored context field ${field} is not in its initial context`);
 
-    const shape = this.#old.shapes?.[machine.id];
     if (status === 'active' && initial && shape && !schemaOf(machine))
       found.push(...changedPaths(initial, context as Fields, shape));
 

@@ -59,6 +59,10 @@ export function shapesOf(machine: AnyStateMachine, mayCall = true): Shapes {
   return Object.fromEntries(shapes) as Shapes;
 }
 
+/** Whether the release has removed a field and added no path, so that it cannot have renamed the field. */
+export const isOnlyRemoved = (field: string, initial: Fields, old: Shape | undefined): boolean =>
+  old?.[field] !== undefined && pathsIn(initial).every(([path]) => Object.hasOwn(old, path));
+
 /** Describes the top-level fields that a record lacks, because it was not fitted. */
 export const missingFields = (initialize: () => Fields | undefined, stored: object): string[] =>
   initialFields(initialize, stored)

@@ -195,6 +195,14 @@ describe('the release check', () => {
     });
   });
 
+  it('warns of a field that is gone only if another one is new', async () => {
+    const before = withContext({ total: 0, note: '' });
+    expect((await checked(before, withContext({ total: 0 }))).warnings).toEqual([]);
+    expect((await checked(before, withContext({ total: 0, remark: '' }))).warnings).toContainEqual(
+      expect.stringContaining('field note is not in'),
+    );
+  });
+
   it('is silent about what the actor itself has changed', async () => {
     const change = { 't.do': { actions: assign({ todo: { b: true }, payment: 'cash' }) } };
     const context = { todo: { a: true, b: true }, payment: { card: '' } };
