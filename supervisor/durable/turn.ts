@@ -90,6 +90,8 @@ export class Turns {
     if (this.#open !== undefined) return this.#join(this.#open, cell, source, event);
     if (awaited !== undefined && !this.#needsTurn(event, awaited)) return;
 
+    // The machine may forward this object, and a dead letter must not refuse an event that is applied.
+    if (awaited !== undefined) actor.persistence.acknowledgements.take(event);
     if (isStopCommand(event) && cell === actor.life.cell) actor.beginShutdown(cell);
     const deadline = source === undefined ? undefined : actor.deadlines.find(source, event);
     const input = deadline !== undefined ? 'timer' : inputOf(cell, source, event);
@@ -107,7 +109,7 @@ export class Turns {
     }
 
     if (deadline !== undefined) actor.deadlines.remove(source as Cell, deadline);
-    this.#handled(turn, event, awaited !== undefined);
+    this.#handled(turn, event, awaited);
   }
 
   /** A failure at the start, in an effect or in a callback gets a turn of its own. */
@@ -248,9 +250,12 @@ export class Turns {
     });
   }
 
-  #handled({ input, cell, hasJoined, before }: Turn, event: EventObject, isAwaited: boolean): void {
-    const { persistence, commit, life, path } = this.#actor;
-    const awaited = isAwaited ? persistence.acknowledgements.take(event) : undefined;
+  #handled(
+    { input, cell, hasJoined, before }: Turn,
+    event: EventObject,
+    awaited: AwaitedEvent | undefined,
+  ): void {
+    const { commit, life, path } = this.#actor;
     const exit = life.cell?.exit;
     if (exit?.type === 'error') {
       commit.truncate({ effects: 0, messages: 0, outcomes: 0 });

@@ -345,6 +345,13 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       on: { up: { actions: seen('up') } }`,
     script: '{ wait: 15 }',
   },
+  'forwarded-event-is-applied-twice': {
+    mode: 'killed',
+    main: `
+      invoke: { id: 'k', src: 'promiseNow' },
+      on: { a: { actions: [seen('a'), forwardTo('k')] } }`,
+    script: "{ send: [{ type: 'a' }], kill: 2 }",
+  },
   'second-after-is-dropped': {
     mode: 'restored',
     main: `

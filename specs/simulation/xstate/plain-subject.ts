@@ -33,6 +33,7 @@ export class PlainSubject implements Subject {
   readonly #world: World;
   readonly #expectations: Expectations;
   #microsteps = 0;
+  #isInTwoStates = false;
 
   constructor(text: string, world: World, expectations: Expectations) {
     this.#world = world;
@@ -42,6 +43,11 @@ export class PlainSubject implements Subject {
 
   get isEndless(): boolean {
     return this.#microsteps > MICROSTEPS_MAX;
+  }
+
+  /** Some transitions to a history state leave XState itself in two states of one region. */
+  get isInvalid(): boolean {
+    return this.isEndless || this.#isInTwoStates;
   }
 
   async start(): Promise<void> {
@@ -105,8 +111,12 @@ export class PlainSubject implements Subject {
   }
 
   #startMain(): void {
-    const inspect = ({ type }) => {
+    const inspect = ({ type, snapshot }) => {
       if (type !== '@xstate.microstep') return;
+      const parents = snapshot._nodes
+        .map(({ parent }) => parent)
+        .filter((parent) => parent?.type === 'compound');
+      this.#isInTwoStates ||= new Set(parents).size < parents.length;
       this.#microsteps++;
       if (this.isEndless) throw new Error('The program does not end.');
     };

@@ -163,7 +163,7 @@ export async function traceInXState(
   if (!subject) return undefined;
 
   const trace = await new Player(subject, world, options).play();
-  return subject.isEndless ? undefined : trace;
+  return subject.isInvalid ? undefined : trace;
 }
 
 export async function traceInTree(text: string, mode: Mode): Promise<Trace> {
