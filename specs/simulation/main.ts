@@ -12,7 +12,7 @@ import { runWorlds } from './outages.ts';
 import type { RunResult } from './world.ts';
 
 const USAGE =
-  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]]';
+  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]] [--releases [--modes LIST] [--without-schemas]]';
 /** Beyond this one run takes hours and gigabytes. */
 const PEERS_MAX = 1000;
 const SEEDS_MAX = 1_000_000;
@@ -42,6 +42,8 @@ function parseOptions(args: readonly string[]) {
       keyed: { type: 'boolean', default: false },
       durable: { type: 'boolean', default: false },
       xstate: { type: 'boolean', default: false },
+      releases: { type: 'boolean', default: false },
+      'without-schemas': { type: 'boolean', default: false },
       modes: { type: 'string' },
       with: { type: 'string' },
       without: { type: 'string' },
@@ -64,6 +66,9 @@ function parseOptions(args: readonly string[]) {
     isDurable: values.durable,
     /** Generated XState programs instead of peers. */
     isXState: values.xstate,
+    /** Generated releases of a machine instead of peers. */
+    isReleases: values.releases,
+    hasSchemas: !values['without-schemas'],
     modes: values.modes,
     withFeatures: values.with,
     withoutFeatures: values.without,
@@ -150,6 +155,7 @@ async function main(options: Options): Promise<number> {
   if (options.isKeyed) return (await import('./keyed.ts')).runKeyedSeeds(options);
   if (options.isDurable) return (await import('./durable.ts')).runDurableSeeds(options);
   if (options.isXState) return (await import('./xstate/command.ts')).runXStateSeeds(options);
+  if (options.isReleases) return (await import('./releases/command.ts')).runReleaseSeeds(options);
   const most = options.peers < LARGE_PEERS ? THREADS_MAX : 1;
   const threads = Math.min(options.seeds, availableParallelism(), most);
   const runners = Array.from({ length: threads }, () => createRunner(options));

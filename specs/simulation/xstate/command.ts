@@ -20,7 +20,7 @@ interface CommandOptions {
 
 const print = (text: string) => process.stdout.write(`${text}\n`);
 
-function namesIn<Name extends string>(list: string | undefined, valid: readonly Name[]) {
+export function namesIn<Name extends string>(list: string | undefined, valid: readonly Name[]) {
   const names = list?.split(',') as Name[] | undefined;
   const unknown = names?.find((name) => !valid.includes(name));
   if (unknown !== undefined) throw new Error(`"${unknown}" is not one of ${valid.join(', ')}.`);

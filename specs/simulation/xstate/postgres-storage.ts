@@ -10,7 +10,7 @@ import type { World } from './world.ts';
 
 const SCHEMA = 'mesh';
 /** The server measures a lease in real time, so it must outlast any run on a busy computer. */
-const LEASE_MS = 3_600_000;
+export const LEASE_MS = 3_600_000;
 /** Empties the tables, which is much faster than creating them again. */
 const DELETE_ACTORS = `DO $$ DECLARE name text; BEGIN
   FOR name IN SELECT table_name FROM information_schema.columns
@@ -36,7 +36,8 @@ export async function usePostgres(): Promise<AsyncDisposable> {
   };
 }
 
-export function inPostgres(world: World): Storage {
+/** Opens stores on the server. Each answer counts as activity of the world. */
+export function queuedPostgres(world: Pick<World, 'activity'>) {
   const { url, client } = database;
   let lastCall: Promise<unknown> = Promise.resolve();
 
@@ -53,9 +54,20 @@ export function inPostgres(world: World): Storage {
   }
 
   return {
+    url,
+    open,
+    idle: async () => void (await lastCall),
+    deleteActors: () => client.query(DELETE_ACTORS),
+    dropTables: async () => void (await client.query(`DROP SCHEMA IF EXISTS ${SCHEMA} CASCADE`)),
+  };
+}
+
+export function inPostgres(world: World): Storage {
+  const { open, idle, deleteActors } = queuedPostgres(world);
+  return {
     openTree: (spec, options) =>
       createKeyedTree(spec, options, { ...ONLY_PROCESS, leaseMs: LEASE_MS, open }),
-    idle: async () => void (await lastCall),
-    close: () => client.query(DELETE_ACTORS),
+    idle,
+    close: deleteActors,
   };
 }

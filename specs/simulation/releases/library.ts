@@ -1,0 +1,46 @@
+/** The names that the text of a release can use. */
+import { assign, forwardTo, sendTo, setup, spawnChild, type AnyStateMachine } from 'xstate';
+import { z } from 'zod';
+import type { Release } from './program.ts';
+import type { World } from './world.ts';
+
+export interface LoadedRelease {
+  readonly logic: AnyStateMachine;
+  /** The actors that the `calls` option lists. */
+  readonly calls: readonly string[];
+  readonly migrate?: (snapshot, version: string | undefined) => unknown;
+}
+
+export const INPUT = { size: 7 };
+
+const omit = (object: object, omitted: string) =>
+  Object.fromEntries(Object.entries(object).filter(([key]) => key !== omitted));
+
+function rename(object: object, from: string, to: string): void {
+  if (from in object) object[to] = object[from];
+  delete object[from];
+}
+
+/** Finds objects in the context of the top machine or a child. `*` matches every item. */
+function objectsAt(top, machineId: string, path: readonly string[]): object[] {
+  const children = Object.values<{ src: string; snapshot }>(top.children);
+  const snapshots =
+    machineId === 'flow'
+      ? [top]
+      : children.filter(({ src }) => src === machineId).map(({ snapshot }) => snapshot);
+
+  let objects = snapshots.map(({ context }) => context);
+  for (const key of path)
+    objects = objects
+      .flatMap((one) => (key === '*' ? Object.values(one) : [one[key]]))
+      .filter(Boolean);
+  return objects;
+}
+
+const SHARED = { INPUT, assign, forwardTo, objectsAt, omit, rename, sendTo, setup, spawnChild, z };
+
+export function load({ text }: Release, world: World): LoadedRelease {
+  const names = { ...SHARED, effect: world.effect, service: world.service };
+  // oxlint-disable-next-line typescript/no-implied-eval -- The text comes from the generator or from a spec.
+  return new Function(...Object.keys(names), text)(...Object.values(names));
+}
