@@ -75,4 +75,37 @@ export const CORRECTED: readonly Correction[] = [
     reason:
       'An output that could not be stored also deleted the state and context of the finished actor.',
   },
+  {
+    release: 'b6597f08',
+    file: 'specs/supervisor/keyed/places.spec.ts',
+    results: [
+      'background work > leaves a quarter of the places free when the timers of sleeping actors fire',
+      'background work > leaves a quarter of the places free when the timers of awake actors fire',
+      'background work > fires a postponed timer before a later message',
+    ],
+    reason:
+      'Timers and restarts used only three quarters of `maxChildren`, although nothing else wanted a place.',
+  },
+  {
+    release: 'b6597f08',
+    file: 'specs/supervisor/durable/backlog-order.spec.ts',
+    results: ['plain', 'batched'].flatMap((kind) =>
+      ['itself', 'its ref', 'its path'].map(
+        (target) =>
+          `a child's event in a ${kind} actor > does not overtake what the actor has sent to ${target}`,
+      ),
+    ),
+    reason:
+      'An event that an actor sent to itself waited behind queued outside events, so the result depended on the load. In XState it comes first.',
+  },
+  {
+    release: 'b6597f08',
+    file: 'specs/supervisor/durable/undo.spec.ts',
+    results: ['durable', 'keyed'].map(
+      (kind) =>
+        `a failed turn of a ${kind} actor > is not stored if the actor's own earlier event leaves the state with the handler`,
+    ),
+    reason:
+      'An event that an actor sent to itself waited behind queued outside events, so the result depended on the load. In XState it comes first.',
+  },
 ];

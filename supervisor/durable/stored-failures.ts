@@ -2,14 +2,15 @@
  * Releases up to 0.4.0 could store an error that no machine handles, often without the failed
  * child's siblings. Continuing repeats their calls, so the actor is suspended until someone decides.
  */
-import type { ErrorActorEvent, EventObject } from 'xstate';
+import type { AnyActorLogic, ErrorActorEvent, EventObject } from 'xstate';
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
 import { failedIdIn, handlesError } from '../xstate/child-errors.ts';
-import type { ActorInternals } from '../xstate/shape.ts';
+import { isMachine, type ActorInternals } from '../xstate/shape.ts';
 import { journalError } from './errors.ts';
-import type { DurableRecord } from './record.ts';
-import { TIMER_PREFIX } from './releases/chart.ts';
+import type { DurableRecord, SavedEvent } from './record.ts';
+import { TIMER_PREFIX, logicOf, nodesOf } from './releases/chart.ts';
 import type { SavedMachine } from './releases/fit.ts';
+import { REPAIRED } from './repair.ts';
 
 export const CHILD_FAILED = 'MESH_ERR_JOURNAL_CHILD_FAILED';
 
@@ -36,8 +37,16 @@ export function assertHandled(
  * Drops a record's errors for a repair, and removes the failed invocations from `snapshot`. They are
  * no longer among the waits, and neither are the lost ones, so they start again.
  */
-export function withoutFailures(record: DurableRecord, snapshot: unknown): DurableRecord {
-  const errors = record.mail?.filter(({ event }) => failedIdIn(event) !== undefined) ?? [];
+export function withoutFailures(
+  logic: AnyActorLogic,
+  record: DurableRecord,
+  snapshot: unknown,
+): DurableRecord {
+  const errors =
+    record.mail?.filter(
+      (saved) =>
+        failedIdIn(saved.event) !== undefined && !isDecided(logic, record, snapshot, saved),
+    ) ?? [];
   if (errors.length === 0) return record;
 
   let { waits } = record;
@@ -58,4 +67,26 @@ export function withoutFailures(record: DurableRecord, snapshot: unknown): Durab
     );
   }
   return { ...record, waits, mail: record.mail?.filter((saved) => !errors.includes(saved)) };
+}
+
+/** Whether an operator has given the failed call an output, or had given it this error for its `onError`. */
+function isDecided(
+  logic: unknown,
+  { release, beforeRepair }: DurableRecord,
+  snapshot: unknown,
+  { to, event }: SavedEvent,
+): boolean {
+  let machine = logic;
+  let saved = snapshot as SavedMachine | undefined;
+  for (const id of to) {
+    const child = saved?.children?.[id];
+    machine = child && isMachine(machine) ? logicOf(machine, child.src) : undefined;
+    saved = child?.snapshot;
+  }
+
+  const call = saved?.children?.[failedIdIn(event) as string]?.snapshot;
+  if (!call || call.value !== undefined || !isMachine(machine)) return false;
+  const isHandled = nodesOf(machine).some(({ transitions }) => transitions.has(event.type));
+  const isRepaired = release === REPAIRED && !beforeRepair;
+  return call.status === 'done' || (call.status === 'error' && isRepaired && isHandled);
 }

@@ -21,11 +21,17 @@ import { pathTo, type Visit } from './search/steps.ts';
 import { deadTransitions, transitionsOf } from './uncovered.ts';
 import { VirtualClock } from './virtual-clock.ts';
 
-/** A schema that is stricter than the machine's own actions would stop its next release. Guessed data proves nothing. */
+/** A schema that is stricter than the machine's own actions would stop its next release. */
 function warnOfSchema(machine: AnyStateMachine, visit: Visit, warnings: StorageWarnings): void {
   if (!schemaOf(machine) || !visit.state) return;
-  const result = conformed(machine, visit.state.context as object);
-  if (result.type === 'valid' || pathTo(visit).some(({ stimulus }) => stimulus.guess)) return;
+  const resultOf = ({ state }: Visit) => conformed(machine, state?.context as object);
+  const result = resultOf(visit);
+  // Guessed data proves nothing. A guessed input counts as real if the schema accepts its context.
+  const isGuessed = (step: Visit): boolean =>
+    step.stimulus.guess !== undefined &&
+    (step.before ? Object.keys(step.event).length > 1 : resultOf(step).type === 'invalid');
+  if (result.type === 'valid' || pathTo(visit).some(isGuessed)) return;
+
   warnings.once(
     `schema ${result.problem}`,
     `In ${machine.id}, after ${visit.event.type}, ${result.problem}. A release is refused if a stored context fails the schema.`,

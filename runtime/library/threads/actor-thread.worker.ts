@@ -178,7 +178,10 @@ async function fitted(logic: AnyActorLogic): Promise<unknown> {
   const { checkRenamed } = await import('../../../supervisor/durable/releases/renamed.ts');
   try {
     checkRenamed(path, logic);
-    return fitSnapshot(path, logic, snapshot, order.isLenient);
+    const { record, warnings: problems = [] } = fitSnapshot(path, logic, snapshot, order.isLenient);
+    for (const problem of problems)
+      logger({ level: 'warn', message: `Check ${path}, ${problem}.` });
+    return record.snapshot;
   } catch (error) {
     throw onMisfit === 'hold' ? suspendedError(path, error as CodedError) : error;
   }

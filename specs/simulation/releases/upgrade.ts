@@ -31,13 +31,17 @@ async function deployAll(deployment: Deployment, { releases, wakes }: Program) {
   const reports: Report[] = [];
   let movedBetween = new Set<string>();
   let hasMigrateFailed = false;
+  let begins: string[] = [];
   let [old] = releases;
 
   for (const next of releases.slice(1)) {
     const report = await deploy(deployment, old, next);
-    if (next.isFaulty) hasMigrateFailed = stopsRelease(report);
-    else {
-      reports.push(report);
+    if (next.isFaulty) {
+      hasMigrateFailed = stopsRelease(report);
+      // The actors that `migrate` has converted begin their new waits now, and the report says so.
+      begins = report.findings.filter((type) => type === 'begins');
+    } else {
+      reports.push({ ...report, findings: [...report.findings, ...begins] });
       old = next;
     }
     if (next === releases.at(-1)) break;

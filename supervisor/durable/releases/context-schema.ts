@@ -7,6 +7,7 @@ import { isMachine } from '../../xstate/shape.ts';
 import { PLACEHOLDER, XSTATE_MARK } from '../placeholders.ts';
 import { isPlainObject } from '../verbatim.ts';
 import { familyOf, logicOf } from './chart.ts';
+import { isEqual } from './equal-data.ts';
 import type { SavedMachine } from './fit.ts';
 
 interface Issue {
@@ -22,7 +23,7 @@ type Fields = Record<PropertyKey, unknown>;
 
 export type Conformed =
   /** The context has the schema's defaults. It is the same object if it lacked none. */
-  | { readonly type: 'valid'; readonly context: object }
+  | { readonly type: 'valid'; readonly context: object; readonly problem?: string }
   | { readonly type: 'invalid' | 'unchecked'; readonly problem: string };
 
 const MASK = '*';
@@ -54,7 +55,7 @@ export function conformed(machine: AnyStateMachine, context: object): Conformed 
 
     const [issue] = result.issues ?? [];
     if (issue) return { type: 'invalid', problem: describe(schema, context, issue) };
-    return { type: 'valid', context: withMissing(context, result.value) as object };
+    return withDefaults(schema, context, result.value);
   } catch (error) {
     return { type: 'invalid', problem: `its \`schemas.context\` threw: ${errorMessage(error)}` };
   }
@@ -67,44 +68,82 @@ export function conforms(logic: unknown, { context = {}, children = {} }: SavedM
   return (
     result.type === 'valid' &&
     result.context === context &&
+    result.problem === undefined &&
     Object.values(children).every(({ src, snapshot }) => conforms(logicOf(logic, src), snapshot))
   );
 }
 
-/** Adds the keys that only `parsed` has. A stored value is never changed or dropped, so a rollback finds it. */
-function withMissing(stored: unknown, parsed: unknown): unknown {
+/** A stored value is never changed or dropped, so a rollback finds it. */
+function withDefaults(schema: Schema, stored: object, parsed: unknown): Conformed {
+  const unset = new Set<string>();
+  const context = merged(stored, parsed, (own, other) => {
+    for (const key of Object.keys(own))
+      if (own[key] === undefined && other[key] !== undefined) unset.add(shown(key));
+    return allKeys(own, other);
+  }) as object;
+
+  if (context !== stored && !areDefaults(schema, stored, parsed, context))
+    return {
+      type: 'unchecked',
+      problem: 'its `schemas.context` renames keys or reorders items, so no default is filled in',
+    };
+  if (unset.size === 0) return { type: 'valid', context };
+  const problem = `its context has \`undefined\` in ${[...unset].join(', ')}, which no default replaces`;
+  return { type: 'valid', context, problem };
+}
+
+/** A transform can also add keys. A default does not change the result, and does not come from a dropped key. */
+function areDefaults(schema: Schema, stored: object, parsed: unknown, filled: object): boolean {
+  const kept = merged(stored, parsed, sharedKeys);
+  const fromKept = schema.validate(kept).value;
+  return (
+    isEqual(schema.validate(filled).value, parsed) &&
+    fromKept !== undefined &&
+    merged(fromKept, parsed, allKeys) === fromKept
+  );
+}
+
+const allKeys = (a: Fields, b: Fields): Set<string> =>
+  new Set([...Object.keys(a), ...Object.keys(b)]);
+
+const sharedKeys = (a: Fields, b: Fields): string[] =>
+  Object.keys(a).filter((key) => Object.hasOwn(b, key));
+
+/** Gives each object in `stored` the chosen keys, and takes those that it lacks from `parsed`. Unchanged parts are not copied. */
+function merged(
+  stored: unknown,
+  parsed: unknown,
+  choose: (stored: Fields, parsed: Fields) => Iterable<string>,
+): unknown {
   if (stored instanceof Map && parsed instanceof Map) {
-    const values = withMissing(
-      [...stored.values()],
-      [...stored.keys()].map((key) => parsed.get(key)),
-    ) as unknown[];
-    const isSame = [...stored.values()].every((value, at) => Object.is(value, values[at]));
-    return isSame ? stored : new Map([...stored.keys()].map((key, at) => [key, values[at]]));
+    const [keys, old] = [[...stored.keys()], [...stored.values()]];
+    const others = keys.map((key) => parsed.get(key));
+    const values = merged(old, others, choose) as unknown[];
+    return values === old ? stored : new Map(keys.map((key, at) => [key, values[at]]));
   }
   if (stored instanceof Set && parsed instanceof Set) {
-    const items = [...stored];
-    const filled = withMissing(items, [...parsed]);
-    return filled === items ? stored : new Set(filled as unknown[]);
+    const old = [...stored];
+    const items = merged(old, [...parsed], choose);
+    return items === old ? stored : new Set(items as unknown[]);
   }
   if (Array.isArray(stored) && Array.isArray(parsed)) {
     // A transform that filters the list leaves no way to pair its items.
     if (stored.length !== parsed.length) return stored;
-    const items = stored.map((item, at) => withMissing(item, parsed[at]));
+    const items = stored.map((item, at) => merged(item, parsed[at], choose));
     return items.every((item, at) => Object.is(item, stored[at])) ? stored : items;
   }
   if (!isData(stored) || !isData(parsed)) return stored;
 
-  const changed = Object.entries(parsed).flatMap(([key, value]) => {
-    const filled = Object.hasOwn(stored, key) ? withMissing(stored[key], value) : copyOfData(value);
-    return Object.is(filled, Object.hasOwn(stored, key) ? stored[key] : undefined)
-      ? []
-      : [[key, filled] as const];
+  const entries = [...choose(stored, parsed)].flatMap((key): [string, unknown][] => {
+    if (Object.hasOwn(stored, key)) return [[key, merged(stored[key], parsed[key], choose)]];
+    return parsed[key] === undefined ? [] : [[key, copyOfData(parsed[key])]];
   });
-  if (changed.length === 0) return stored;
-  return Object.setPrototypeOf(
-    { ...stored, ...Object.fromEntries(changed) },
-    Object.getPrototypeOf(stored),
-  );
+  const isSame =
+    entries.length === Object.keys(stored).length &&
+    entries.every(([key, value]) => Object.is(value, stored[key]));
+  return isSame
+    ? stored
+    : Object.setPrototypeOf(Object.fromEntries(entries), Object.getPrototypeOf(stored));
 }
 
 /** A placeholder for an actor is not data. */
@@ -117,40 +156,50 @@ const isData = (value: unknown): value is Fields =>
 const keysOf = ({ path = [] }: Issue): PropertyKey[] =>
   path.map((part) => (typeof part === 'object' ? part.key : part));
 
+/** A key that is not an identifier, such as an address, is data. */
+const shown = (key: string): string => (/^[\p{L}_$][\p{L}\d_$]*$/u.test(key) ? key : MASK);
+
 /** Names the field, but none of the user's data: neither its value nor the keys of dictionaries. */
 function describe(schema: Schema, context: object, issue: Issue): string {
   const keys = keysOf(issue);
-  const hidden: string[] = [];
   let value: unknown = context;
-
   const names = keys.map((key, at) => {
     const isField = isData(value) && !isDictionaryKey(schema, context, keys.slice(0, at + 1));
-    value = value instanceof Map ? value.get(key) : (value as Fields | undefined)?.[key];
-    if (!isField && typeof key === 'string') hidden.push(key);
-    return isField ? String(key) : MASK;
+    value = partOf(value, key);
+    return isField ? shown(String(key)) : MASK;
   });
 
-  if (typeof value === 'string') hidden.push(value);
-  const message = hidden.reduce(
-    (text, data) => text.replaceAll(JSON.stringify(data), MASK).replaceAll(`.${data}`, `.${MASK}`),
-    issue.message,
-  );
+  // Libraries quote data in many forms, so a message that may contain any is left out.
+  const hidden = [...keys.filter((key, at) => names[at] === MASK && typeof key === 'string'), value]
+    .filter((data) => data !== undefined && typeof data !== 'object' && data !== '')
+    .flatMap((data) => [String(data), JSON.stringify(String(data)).slice(1, -1)]);
+  const mayQuote =
+    (typeof value === 'object' && value !== null) ||
+    hidden.some((data) => issue.message.includes(data));
+
   const field = names.length > 0 ? `the context field ${names.join('.')}` : 'the context';
-  return `${field} does not match \`schemas.context\` (${message})`;
+  const reason = mayQuote
+    ? `its type is ${Array.isArray(value) ? 'array' : typeof value}`
+    : issue.message;
+  return `${field} does not match \`schemas.context\` (${reason})`;
 }
 
-/** A schema does not list its fields, but only a dictionary has the same issue under another key. */
+const partOf = (whole: unknown, key: PropertyKey): unknown =>
+  whole instanceof Map ? whole.get(key) : (whole as Fields | undefined)?.[key];
+
+/** A schema does not list its fields. It misses a required one, and only a dictionary has an issue under another key. */
 function isDictionaryKey(schema: Schema, context: object, path: readonly PropertyKey[]): boolean {
   const probe = copyOfData(context);
-  const parent = path
-    .slice(0, -1)
-    .reduce<unknown>(
-      (at, key) => (at instanceof Map ? at.get(key) : (at as Fields)[key]),
-      probe,
-    ) as Fields;
+  const parent = path.slice(0, -1).reduce<unknown>(partOf, probe) as Fields;
   const key = path.at(-1) as PropertyKey;
-  if (!Object.hasOwn(parent, key)) return false;
+  const hasIssueAt = (last: PropertyKey) =>
+    (schema.validate(probe).issues ?? []).some((one) =>
+      [...path.slice(0, -1), last].every((part, at) => keysOf(one)[at] === part),
+    );
 
-  parent[MASK] = parent[key];
-  return (schema.validate(probe).issues ?? []).some((one) => keysOf(one)[path.length - 1] === MASK);
+  const value = parent[key];
+  Reflect.deleteProperty(parent, key);
+  if (hasIssueAt(key)) return false;
+  parent[MASK] = value;
+  return hasIssueAt(MASK);
 }

@@ -25,6 +25,7 @@ import {
   type Wait,
 } from './chart.ts';
 import { conformed } from './context-schema.ts';
+import { isEqual } from './equal-data.ts';
 import { INIT, needsEvent } from './eventless.ts';
 import {
   initialFields,
@@ -322,18 +323,16 @@ class MachineFit {
     const { added, warnings, enforcesSchemaOf } = this.#result;
     const machine = this.#machine.id;
     const result = conformed(this.#machine, context);
-    if (result.type === 'valid') {
-      if (result.context !== context) added.push({ machine });
-      return result.context;
-    }
-
     const isActive = this.#target.saved.status === 'active';
     if (result.type === 'invalid' && isActive && enforcesSchemaOf?.(machine))
       this.#refuse(
         `${result.problem}. Give the field a default, or raise \`version\` and convert it in \`migrate\``,
       );
-    warnings.add(`machine ${machine}: ${result.problem}`);
-    return context;
+    if (result.problem) warnings.add(`machine ${machine}: ${result.problem}`);
+    if (result.type !== 'valid') return context;
+
+    if (result.context !== context) added.push({ machine });
+    return result.context;
   }
 
   #history(): History {
@@ -700,7 +699,7 @@ class MachineFit {
     for (const { event } of this.#unread) {
       const [, head = '', old = event.type] = CHILD_EVENT.exec(event.type) ?? [];
       const id = head !== '' || old.startsWith(TIMER_PREFIX) ? this.#idOf(old) : old;
-      if (id === null) continue;
+      if (id === null || (head !== '' && this.#hasNewResult(old))) continue;
       const moved = {
         ...event,
         type: head + id,
@@ -756,8 +755,7 @@ class MachineFit {
           input: () => evaluate(invocation?.input, context, { self: this.#self }),
         }).run()
       : child.snapshot;
-    if (!isMachine(logic) && before.children?.[old]?.snapshot.status === 'active')
-      this.#deliverResult(id, snapshot);
+    if (this.#hasNewResult(old)) this.#deliverResult(id, snapshot);
 
     const options = invocation && {
       systemId: invocation.systemId,
@@ -767,11 +765,20 @@ class MachineFit {
     return { ...child, ...options, src, snapshot: { ...path, ...snapshot } };
   }
 
-  /** A repair or `migrate` ends a running call by giving it a final status. */
+  /** A repair or `migrate` can end a running call, or replace a result that its machine has not handled. */
+  #hasNewResult(old: string): boolean {
+    const before = this.#target.before.children?.[old]?.snapshot;
+    const now = this.#children.get(old)?.snapshot;
+    if (!before || !now || now.value !== undefined || !['done', 'error'].includes(now.status))
+      return false;
+    if (before.status === 'active') return true;
+
+    const type = `xstate.${before.status}.actor.${old}`;
+    return this.#unread.some(({ event }) => event.type === type) && !isEqual(before, now);
+  }
+
   #deliverResult(actorId: string, snapshot: SavedMachine): void {
     const { status, output, error } = snapshot as Partial<Record<string, unknown>> & SavedMachine;
-    if (status !== 'done' && status !== 'error') return;
-
     const type = `xstate.${status}.actor.${actorId}`;
     const event = status === 'done' ? { type, output, actorId } : { type, error, actorId };
     this.#result.mail.push({ to: this.#target.to, event });

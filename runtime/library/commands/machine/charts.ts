@@ -110,8 +110,8 @@ export const check: Run = async (invocation) => {
       `${file} has no sample records, so only its state names were checked. Regenerate it with \`mesh machine graph\`.`,
     );
   if (journal !== undefined) out.note(`Stored actors of ${machine.id} checked: ${stored}.`);
-  for (const warning of warnings)
-    out.note(`Warning: ${warning.what} (${warning.stored} stored, such as ${warning.sample}).`);
+  for (const { what, stored: count, sample } of warnings)
+    out.note(`Warning: ${what}${count > 0 ? ` (${count} stored, such as ${sample})` : ''}.`);
 
   const lost = states.filter(({ canContinue }) => !canContinue);
   const details = { states: lost, findings, needsNewVersion };

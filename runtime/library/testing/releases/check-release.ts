@@ -27,6 +27,7 @@ import {
   initialContext,
   isOnlyRemoved,
   missingFields,
+  neutralContext,
   type Shapes,
 } from './context-shape.ts';
 import { canFinish, stateIn } from './finishing.ts';
@@ -230,7 +231,12 @@ export class Check {
       const fitted = fitRecord('a record', { record, text }, successor);
       if (path !== undefined)
         for (const what of new Set(this.#warningsOf(fitted, fitted.record !== record, input)))
-          this.#warn(path, what);
+          this.#warn(what, path, 1);
+      // A generated context is realistic only if the old schema has accepted it.
+      else
+        for (const what of fitted.warnings ?? [])
+          if (validated.some((name) => what.startsWith(`machine ${name}: `)))
+            this.#warn(what, states.join(', '), 0);
       if (isFinished) {
         this.#counts[path === undefined ? 'reachable' : 'stored']++;
         return [];
@@ -256,10 +262,12 @@ export class Check {
     }
   }
 
-  #warn(path: string, what: string): void {
-    const { stored = 0, sample = path } = this.#warnings.get(what) ?? {};
-    if (stored > 0 || this.#warnings.size < FINDINGS_MAX)
-      this.#warnings.set(what, { what, stored: stored + 1, sample });
+  /** The sample is a stored actor if there is one. */
+  #warn(what: string, example: string, count: number): void {
+    const known = this.#warnings.get(what);
+    if (!known && this.#warnings.size >= FINDINGS_MAX) return;
+    const sample = known?.stored ? known.sample : example;
+    this.#warnings.set(what, { what, stored: (known?.stored ?? 0) + count, sample });
   }
 
   *#warningsOf(
@@ -292,11 +300,11 @@ export class Check {
       .filter(
         ([field, stored]) => initial && stored !== undefined && !Object.hasOwn(initial, field),
       )
-      .filter(([field]) => !isOnlyRemoved(field, initial ?? {}, shape))
+      .filter(([field]) => !(schemaOf(machine) && isOnlyRemoved(field, initial ?? {}, shape)))
       .map(([field]) => `the stored context field ${field} is not in its initial context`);
 
-    if (status === 'active' && initial && shape && !schemaOf(machine))
-      found.push(...changedPaths(initial, context as Fields, shape));
+    if (status === 'active' && shape && !schemaOf(machine))
+      found.push(...changedPaths(neutralContext(machine) ?? {}, context as Fields, shape));
 
     // A fingerprint covers neither guards nor the fields from another function.
     if (status === 'active' && !isFitted) {

@@ -35,6 +35,10 @@ export function initialContext(machine: AnyStateMachine, input: () => unknown): 
   }
 }
 
+/** An initial context without any actor's data, so its keys are the same for all actors. */
+export const neutralContext = (machine: AnyStateMachine): Fields | undefined =>
+  initialContext(machine, () => ({})) ?? initialContext(machine, () => ANY_INPUT);
+
 function typeOf(value: unknown): string {
   if (value === undefined || value === null || typeof value === 'function') return UNKNOWN;
   if (Array.isArray(value)) return 'list';
@@ -52,7 +56,7 @@ function* pathsIn(fields: object, above = ''): Generator<readonly [string, strin
 export function shapesOf(machine: AnyStateMachine, mayCall = true): Shapes {
   const shapes = familyOf(machine).flatMap((one) => {
     if (!mayCall && typeof one.config.context === 'function') return [];
-    const initial = initialContext(one, () => ({})) ?? initialContext(one, () => ANY_INPUT);
+    const initial = neutralContext(one);
     const paths = initial ? [...pathsIn(initial).take(PATHS_MAX + 1)] : [];
     return initial && paths.length <= PATHS_MAX ? [[one.id, Object.fromEntries(paths)]] : [];
   });

@@ -1,5 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
-import { assign, fromCallback, fromPromise, raise, spawnChild, stopChild } from 'xstate';
+import { assign, fromCallback, fromPromise, raise, setup, spawnChild, stopChild } from 'xstate';
+import { z } from 'zod';
 import { startTree } from '../../../../runtime/actors.ts';
 import { modelTests, startTestTree } from '../../../../runtime/library/testing/index.ts';
 import { ACTOR, machineOf, specOf, wrapped } from '../../../support/durable/family.ts';
@@ -26,9 +27,9 @@ async function warningsOf(start, kind, logic) {
 }
 const inProduction = (spec, { logger }) => startTree(spec, { logger, journal: ':memory:' });
 
-async function modelWarningsOf(machine) {
+async function modelWarningsOf(machine, options = { durable: true }) {
   using emitWarning = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
-  for (const { run } of modelTests(machine, { durable: true }).cases) await run();
+  for (const { run } of modelTests(machine, options).cases) await run();
   return emitWarning.mock.calls.map(([message]) => message);
 }
 
@@ -109,4 +110,30 @@ it.each([
   ['a secret', spawnChild('promise', { input: { password: 'x' } }), /field "password"/],
 ])('warns of %s in modelTests', async (_, actions, text) => {
   expect(await modelWarningsOf(doing(actions))).toContainEqual(expect.stringMatching(text));
+});
+
+describe('a context schema in modelTests', () => {
+  const counter = (step) =>
+    setup({ schemas: { context: z.object({ count: z.number().min(0) }) } }).createMachine({
+      id: 'counter',
+      context: { count: 0 },
+      initial: 'open',
+      states: {
+        open: { on: { change: { target: 'closed', actions: assign({ count: step }) } } },
+        closed: {},
+      },
+    });
+
+  it('causes a warning if an action of the machine breaks it', async () => {
+    expect(await modelWarningsOf(counter(-1), {})).toEqual([
+      expect.stringMatching(/In counter, after change, the context field count/),
+    ]);
+  });
+
+  it.each([
+    ['all actions keep it', 1],
+    ['only guessed data breaks it', ({ event }) => -Math.abs(event.count) - 1],
+  ])('causes none if %s', async (_, step) => {
+    expect(await modelWarningsOf(counter(step), {})).toEqual([]);
+  });
 });

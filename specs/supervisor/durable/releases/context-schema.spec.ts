@@ -45,7 +45,6 @@ describe('conformed', () => {
 
   it.each([
     ['a transform', z.string().trim(), ' text '],
-    ['a default for a stored `undefined`', z.number().default(1), undefined],
     [
       'a filter',
       z.array(withDefault).transform((items) => items.slice(1)),
@@ -54,6 +53,32 @@ describe('conformed', () => {
   ])('does not apply %s', (_, field, stored) => {
     const context = { field: stored };
     expect(check(z.object({ field }), context).context).toBe(context);
+  });
+
+  it('keeps a stored `undefined` that has a default, and says so', () => {
+    const context = { items: [{ price: 1, discount: undefined }] };
+    expect(check(z.object({ items: z.array(withDefault) }), context)).toEqual({
+      type: 'valid',
+      context,
+      problem: expect.stringContaining('`undefined` in discount'),
+    });
+  });
+
+  it.each([
+    ['renames keys', z.record(z.string().toLowerCase(), z.number()), { Ann: 40 }],
+    [
+      'sorts items',
+      z.array(withDefault).transform((items) => items.toSorted((a, b) => a.price - b.price)),
+      [{ price: 2 }, { price: 1, discount: 5 }],
+    ],
+  ])('takes no data from a transform that %s', (_, field, stored) => {
+    expect(check(z.object({ field }), { field: stored }).type).toBe('unchecked');
+  });
+
+  it('fills in a generated default beside a transform', () => {
+    const schema = z.object({ name: z.string().trim(), id: z.number().default(Math.random) });
+    const { context } = check(schema, { name: ' a ', old: 1 });
+    expect(context).toEqual({ name: ' a ', old: 1, id: expect.any(Number) });
   });
 
   it.each([
@@ -66,10 +91,15 @@ describe('conformed', () => {
     expect(problem).not.toContain('ann');
   });
 
-  it('names a field that has another type, but not its value', () => {
-    const pin = z.number({ error: ({ input }) => `got ${JSON.stringify(input)}` });
-    const { problem } = check(z.object({ user: z.object({ pin }) }), { user: { pin: 'hunter2' } });
-    expect(problem).toBe('the context field user.pin does not match `schemas.context` (got *)');
+  it.each([
+    ['string', 'hun"ter'],
+    ['number', 4111],
+    ['object', { 'ann@example.org': 1 }],
+  ])('names a field with a wrong %s, but not its value', (type, value) => {
+    const pin = z.boolean({ error: ({ input }) => `got ${JSON.stringify(input)}` });
+    expect(check(z.object({ user: z.object({ pin }) }), { user: { pin: value } }).problem).toBe(
+      `the context field user.pin does not match \`schemas.context\` (its type is ${type})`,
+    );
   });
 
   it('skips an asynchronous schema', () => {
@@ -195,12 +225,23 @@ describe('the release check', () => {
     });
   });
 
-  it('warns of a field that is gone only if another one is new', async () => {
-    const before = withContext({ total: 0, note: '' });
-    expect((await checked(before, withContext({ total: 0 }))).warnings).toEqual([]);
-    expect((await checked(before, withContext({ total: 0, remark: '' }))).warnings).toContainEqual(
-      expect.stringContaining('field note is not in'),
-    );
+  it('warns of a field that is gone, with a schema only if another one is new', async () => {
+    const cart = (fields) => cartOf(item, { context: { items: [], ...fields } });
+    const gone = expect.stringContaining('field note is not in');
+    const before = cart({ note: '' });
+    expect((await checked(before, cart({}))).warnings).toEqual([]);
+    expect((await checked(before, cart({ remark: '' }))).warnings).toContainEqual(gone);
+    expect((await checked(withContext({ note: '' }), withContext({}))).warnings).toEqual([gone]);
+  });
+
+  it('does not take a key from the input for a new field', async () => {
+    const logic = withContext(({ input }) => ({ members: { [input?.owner]: 'admin' } }));
+    const check = new Check(savedRelease(logic), logic, { input: { owner: 'ann' } });
+    await using app = releases('durable');
+    await app.start(logic);
+    await app.send(ACTOR, 'create');
+    check.record(ACTOR, app.journal.load(ACTOR).record);
+    expect(check.result().warnings).toEqual([]);
   });
 
   it('is silent about what the actor itself has changed', async () => {
@@ -223,6 +264,9 @@ describe('the release check', () => {
 
     expect((await checkRelease(savedRelease(cartOf(item), { model }), next)).isOk).toBe(false);
     expect((await checkRelease(savedRelease(unrealistic), next)).isOk).toBe(true);
+
+    const warningsFor = async (saved) => (await checkRelease(saved, cartOf(withRequired))).warnings;
+    expect(await warningsFor(savedRelease(cartOf(item), { model }))).toMatchObject([{ stored: 0 }]);
   });
 });
 
@@ -279,6 +323,40 @@ describe.each(['durable', 'keyed'])('a call of a %s actor that `migrate` ends', 
     await app.start(logicOf('1'));
     await app.send(ACTOR, 'create');
     await app.start(logicOf('2'));
+    await app.tree.advance(1000);
+    expect([await app.logAt(ACTOR), runs]).toEqual([[entry], 1]);
+  });
+});
+
+describe('a call of a keyed actor that is repaired twice', () => {
+  const FAILED = { status: 'error', error: 'lost' };
+  const DONE = { status: 'done', output: 'P-17' };
+
+  it.each([
+    [FAILED, {}, 'lost'],
+    [DONE, {}, 'P-17'],
+    [FAILED, DONE, 'P-17'],
+    [DONE, FAILED, 'lost'],
+    [DONE, { output: 'P-18' }, 'P-18'],
+  ])('ends once after %j and %j', async (first, second, entry) => {
+    let runs = 0;
+    const actions = assign({
+      log: ({ context, event }) => [...context.log, event.output ?? event.error],
+    });
+    const invoke = { id: 'ship', src: 'ship', onDone: { actions }, onError: { actions } };
+    const ship = fromPromise(() => new Promise(() => runs++));
+    await using app = releases('keyed');
+    await app.start(machineOf({ invoke }, { ship }));
+    await app.send(ACTOR, 'create');
+
+    const { cluster } = app.tree;
+    await cluster.pause(ACTOR);
+    for (const edit of [first, second]) {
+      const actor = await cluster.get(ACTOR);
+      Object.assign(actor.snapshot.children.ship.snapshot, edit);
+      await cluster.repair(ACTOR, actor);
+    }
+    await cluster.resume(ACTOR);
     await app.tree.advance(1000);
     expect([await app.logAt(ACTOR), runs]).toEqual([[entry], 1]);
   });
