@@ -118,10 +118,8 @@ export function collectUnread(child: Child): void {
   if (!cell) return;
   for (const event of threadProxy?.takeUnhandled() ?? []) applyOnRestart(child, event);
   for (let entry = cell.take(); entry; entry = cell.take())
-    if (
-      isForeign(child, entry) &&
-      !child.supervisor.scope.policy?.unhandled(child, entry.event, 'unread')
-    )
+    if (!isForeign(child, entry)) cell.durability?.effects.missed(cell, entry.event);
+    else if (!child.supervisor.scope.policy?.unhandled(child, entry.event, 'unread'))
       applyOnRestart(child, entry.event);
 }
 

@@ -37,7 +37,7 @@ interface Request {
   /** The type of an action's event, which helps to find an inline action. */
   readonly on: string | undefined;
   /** Its place among the events of the actor's machines, as in `Cell.moment`. */
-  readonly moment: number;
+  moment: number;
   /** For an action, the end of its step. */
   readonly end: Change | undefined;
 }
@@ -66,7 +66,7 @@ export class Effects {
     return this.#running?.kind === 'action';
   }
 
-  deferAction(cell: Cell, action: CustomAction): void {
+  deferAction(cell: Cell, action: CustomAction): Request | undefined {
     const { exec, info, type } = action;
     const buildReply = exec && REPLY_BUILDERS.get(exec);
     if (!buildReply)
@@ -81,19 +81,27 @@ export class Effects {
     // A reply to another process is committed as a message, together with the state that produced it.
     const { replyTo } = (info as { event: { replyTo?: string } }).event;
     const isCommitted = replyTo !== undefined && this.#actor.commitsMessagesTo(replyTo);
-    if (isCommitted) this.#actor.commitMessage(cell, replyTo, buildReply(info as never));
-    else this.defer(cell, 'action', type, () => perform(action));
+    if (!isCommitted) return this.defer(cell, 'action', type, () => perform(action));
+    this.#actor.commitMessage(cell, replyTo, buildReply(info as never));
+    return undefined;
   }
 
   /** Runs the user's code after the commit, in the present asynchronous context. */
-  defer(cell: Cell, kind: Request['kind'], name: string, code: () => void, on?: string): void {
+  defer(cell: Cell, kind: Request['kind'], name: string, code: () => void, on?: string): Request {
     const late = this.#late;
     // The direct reaction to a late event belongs to that event's moment.
     const moment = late?.since === this.#moment ? late.sender.moment : ++this.#moment;
     const end = kind === 'action' ? (this.#stepEnd ??= changeOf(undefined)) : undefined;
     const context = cell.host.capture();
     const run = context ? () => context.runInAsyncScope(code) : code;
-    this.#actor.addEffect(cell, run, { kind, name, on, moment, end });
+    const request = { kind, name, on, moment, end };
+    this.#actor.addEffect(cell, run, request);
+    return request;
+  }
+
+  /** Notes that XState would run this earlier request now. */
+  placeNow(request: Request | undefined): void {
+    if (request) request.moment = ++this.#moment;
   }
 
   run({ cell, run, request }: DeferredEffect): void {
@@ -171,6 +179,15 @@ export class Effects {
     const senders = (this.#senders ??= new WeakMap()).get(event);
     if (senders) senders.push(this.#running);
     else this.#senders.set(event, [this.#running]);
+  }
+
+  /** Called for an event that comes too late, because another one has finished its machine. */
+  missed(cell: Cell, event: EventObject): void {
+    const sender = this.#senders?.get(event)?.shift() ?? this.#running;
+    const isLate = sender !== undefined && cell.moment > sender.moment;
+    const isDone = snapshotOf(cell.actor).status === 'done';
+    if (isLate && isDone && mayHandle(internals(cell.actor).logic, event.type))
+      this.overtaken(event.type, sender);
   }
 
   beginStep(): void {

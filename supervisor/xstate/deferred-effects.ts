@@ -30,19 +30,20 @@ export function deferEffects({ effects }: DurableActor, cell: Cell): void {
   const actor = internals(cell.actor);
   const scope = actor._actorScope as ScopeInternals;
   const { actionExecutor, emit } = scope;
-  const deferAction = (action: CustomAction): void => {
+  const deferAction = (action: CustomAction) => {
     // With nothing to execute, XState only reports the action to its observers.
     if (actor.system._isInspected) actionExecutor({ ...action, exec: undefined });
-    effects.deferAction(cell, action);
+    return effects.deferAction(cell, action);
   };
-  scope.emit = (event) => effects.defer(cell, 'listener for', event.type, () => emit(event));
+  scope.emit = (event) =>
+    effects.defer(cell, 'listener for', event.type, withListeners(actor, emit, event));
   scope.actionExecutor = (action) => {
     if (action.type.startsWith('xstate.') || !action.exec) actionExecutor(action);
-    // A child's initial actions wait for its start, which may never come. The supervised actor
-    // always starts, and its initial actions run before its invocations.
-    else if (actor._processingStatus === NOT_STARTED && !cell.owner)
-      scope.defer(deferAction.bind(undefined, action));
-    else deferAction(action);
+    else if (actor._processingStatus !== NOT_STARTED) deferAction(action);
+    // A child's initial actions wait for its start, which may never come.
+    else if (!cell.owner) scope.defer(deferAction.bind(undefined, action));
+    // The supervised actor's initial actions run before its invocations, and in XState after them.
+    else scope.defer(effects.placeNow.bind(effects, deferAction(action)));
   };
   if (!cell.owner && startsWork(actor)) deferStart(cell, actor);
 
@@ -50,6 +51,23 @@ export function deferEffects({ effects }: DurableActor, cell: Cell): void {
   ref.getSnapshot = getSnapshot;
   ref.subscribe = subscribe;
   if (cell.parent) ref.on = on;
+}
+
+/** XState drops the listeners of a machine that ends, and its last step may have emitted events for them. */
+function withListeners(
+  actor: ActorInternals,
+  emit: ScopeInternals['emit'],
+  event: EventObject,
+): () => void {
+  const earlier = [...actor.eventListeners];
+  return () => {
+    const listeners = actor.eventListeners as Map<string, unknown>;
+    if (listeners.size > 0 || earlier.length === 0) return emit(event);
+
+    for (const [type, handlers] of earlier) listeners.set(type, handlers);
+    emit(event);
+    listeners.clear();
+  };
 }
 
 const durableOf = (actor: ActorInternals) => actor[CELL]?.durability as DurableActor;

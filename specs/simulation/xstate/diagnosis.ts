@@ -67,8 +67,9 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'session-id-changes': ({ fact }) => fact.endsWith('isSameSession'),
     'getter-becomes-a-value': ({ uses }) => uses('getter'),
     'shared-object-is-copied': ({ uses }) => uses('alias'),
-    'stopped-child-has-no-state': ({ uses }) =>
-      uses('peek', 'peekInAction', 'keepSnapshot') && uses('stopChild', 'respawn'),
+    'stopped-child-has-no-state': (found) =>
+      (found.uses('peek', 'peekInAction', 'keepSnapshot') && found.uses('stopChild', 'respawn')) ||
+      (found.uses('keepEvent') && found.uses('onSnapshot') && hasMore(found, 'snapshot(')),
   },
 };
 

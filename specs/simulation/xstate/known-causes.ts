@@ -25,7 +25,7 @@ export const ACCEPTED_CAUSES: Readonly<Record<string, string>> = {
   'session-id-changes': 'A restored machine has a new `sessionId`.',
   'shared-object-is-copied': 'Two references to one object are restored as two objects.',
   'getter-becomes-a-value': 'A getter is restored as the value that it had.',
-  'stopped-child-has-no-state': 'A ref to a stopped child is restored without its state.',
+  'stopped-child-has-no-state': 'A ref to a stopped child is restored without its state, and its snapshot as plain data.',
   'restored-past-ready': 'A restored actor counts as `ready` in a state that follows a ready one, even if it only passed through that.',
 };
 

@@ -369,6 +369,40 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       }`,
     script: `${B}, ${A}, ${B}, { wait: 60 }`,
   },
+  'fired-after-is-restored': {
+    mode: 'restored',
+    main: `
+      initial: 'outer',
+      states: {
+        outer: {
+          initial: 'waiting',
+          states: {
+            waiting: { after: { 20: { target: 'back', actions: seen('due') } } },
+            back: { type: 'history' },
+          },
+        },
+      }`,
+    script: '{ wait: 30 }',
+  },
+  'last-emit-is-lost': {
+    mode: 'durable',
+    child: `
+      initial: 'open',
+      states: {
+        open: { on: { a: { target: 'over', actions: emit({ type: 'notified' }) } } },
+        over: { type: 'final' },
+      }`,
+    main: `
+      entry: assign({
+        ref: ({ spawn }) => {
+          const ref = spawn('child', { id: 'k' });
+          ref.on('notified', () => record('listener', 'notified'));
+          return ref;
+        },
+      }),
+      on: { a: { actions: forwardTo('k') } }`,
+    script: A,
+  },
   'self-send-survives-a-crash': {
     mode: 'crashed',
     main: `

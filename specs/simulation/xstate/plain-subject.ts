@@ -117,6 +117,9 @@ export class PlainSubject implements Subject {
         .map(({ parent }) => parent)
         .filter((parent) => parent?.type === 'compound');
       this.#isInTwoStates ||= new Set(parents).size < parents.length;
+      this.#isInTwoStates ||= snapshot._nodes.some(
+        ({ parent }) => parent && !snapshot._nodes.includes(parent),
+      );
       this.#microsteps++;
       if (this.isEndless) throw new Error('The program does not end.');
     };

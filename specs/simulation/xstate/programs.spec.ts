@@ -56,6 +56,33 @@ describe('the known causes', () => {
   });
 });
 
+describe('the tree names the late effect', () => {
+  const sending = "({ self }) => self.send({ type: 'own' })";
+  const states = "initial: 'open', states: { open: {}, over: { type: 'final' } }";
+  const greeting = `entry: ${sending}, invoke: { src: 'callbackGreets', input: { me: 'worker' } }`;
+
+  it.each([
+    [
+      'if an initial action overtakes an invocation',
+      `${greeting}, on: { own: { actions: seen('own') }, tick: { actions: seen('tick') } }`,
+      '',
+    ],
+    [
+      'if that action finishes the machine',
+      `${greeting}, ${states}, on: { own: '.over', tick: { actions: seen('tick') } }`,
+      '',
+    ],
+    [
+      'if the machine has finished before the effect',
+      `${states}, on: { a: { actions: ${sending} }, b: '.over', own: { actions: seen('own') } }`,
+      "{ send: [{ type: 'a' }, { type: 'b' }] }",
+    ],
+  ])('%s', async (_, main, script) => {
+    const outcome = await compare(pinnedText({ mode: 'durable', main, script }), 'durable');
+    expect(causeInMessages(outcome as Difference, MODES.durable)).toMatch(/-late$/);
+  });
+});
+
 describe('a generated program', () => {
   it.each([1, 2, 3, 4])('differs from XState only by a known cause: seed %i', async (seed) => {
     const { findings } = await checkSeed(seed, LOCAL_MODES);
