@@ -13,7 +13,7 @@ export interface Run {
 }
 
 export interface Difference {
-  readonly kind: 'suspension' | 'state' | 'context' | 'call' | 'effect' | 'entry';
+  readonly kind: 'suspension' | 'state' | 'path' | 'context' | 'call' | 'effect' | 'entry';
   readonly detail: string;
 }
 
@@ -79,6 +79,11 @@ function surplus(items: readonly string[], others: readonly string[]): string[] 
   return left;
 }
 
+const tookOtherPath = (key: string, run: Run, reference: Run): boolean =>
+  surplus(effectsOf(reference, key), effectsOf(run, key)).some((effect) =>
+    effect.includes('fired'),
+  );
+
 export function firstDifference(key: string, run: Run, reference: Run): Difference | undefined {
   for (const [at, views] of run.after.entries()) {
     const actual = views[key];
@@ -92,7 +97,9 @@ export function firstDifference(key: string, run: Run, reference: Run): Differen
         kind: 'state',
         detail: `it is in [${actual.states}], not [${expected.states}]. ${data}`,
       };
-    if (data) return { kind: 'context', detail: data };
+    // Another path can lead to the same state, for example past a new timer.
+    if (data)
+      return { kind: tookOtherPath(key, run, reference) ? 'path' : 'context', detail: data };
     if (!isEqual(actual.calls, expected.calls))
       return { kind: 'call', detail: `it calls [${actual.calls}], not [${expected.calls}]` };
   }

@@ -73,6 +73,12 @@ export function conforms(logic: unknown, { context = {}, children = {} }: SavedM
   );
 }
 
+/** Whether the machine's schema has this top-level field. It then refuses a value that no field accepts. */
+export function declares(machine: AnyStateMachine, context: object, field: string): boolean {
+  const isInvalid = (fields: object) => conformed(machine, fields).type === 'invalid';
+  return isInvalid({ ...context, [field]: Symbol(field) }) && !isInvalid(context);
+}
+
 /** A stored value is never changed or dropped, so a rollback finds it. */
 function withDefaults(schema: Schema, stored: object, parsed: unknown): Conformed {
   const unset = new Set<string>();

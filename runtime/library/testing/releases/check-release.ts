@@ -5,7 +5,7 @@
  */
 import type { AnyStateMachine, StateValue } from 'xstate';
 import { CodedError, errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import { schemaOf } from '../../../../supervisor/durable/releases/context-schema.ts';
+import { declares, schemaOf } from '../../../../supervisor/durable/releases/context-schema.ts';
 import { restlessState } from '../../../../supervisor/durable/releases/eventless.ts';
 import { inputFrom, type Fields } from '../../../../supervisor/durable/releases/new-fields.ts';
 import type { ResumeOptions } from '../../../../supervisor/durable/resume-options.ts';
@@ -300,6 +300,7 @@ export class Check {
       .filter(
         ([field, stored]) => initial && stored !== undefined && !Object.hasOwn(initial, field),
       )
+      .filter(([field]) => !declares(machine, context, field))
       .filter(([field]) => !(schemaOf(machine) && isOnlyRemoved(field, initial ?? {}, shape)))
       .map(([field]) => `the stored context field ${field} is not in its initial context`);
 

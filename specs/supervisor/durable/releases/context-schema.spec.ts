@@ -234,6 +234,19 @@ describe('the release check', () => {
     expect((await checked(withContext({ note: '' }), withContext({}))).warnings).toEqual([gone]);
   });
 
+  it('warns of an optional field only if the schema has lost it', async () => {
+    const withOptional = (name) =>
+      setup({ schemas: { context: z.object({ [name]: z.number().optional() }) } }).createMachine({
+        context: {},
+        on: { 't.add': { actions: assign({ [name]: 7 }) } },
+      });
+    const warningsFor = async (name) =>
+      (await checked(withOptional('coupon'), withOptional(name), 't.add')).warnings;
+
+    expect(await warningsFor('coupon')).toEqual([]);
+    expect(await warningsFor('voucher')).toEqual([expect.stringContaining('field coupon')]);
+  });
+
   it('does not take a key from the input for a new field', async () => {
     const logic = withContext(({ input }) => ({ members: { [input?.owner]: 'admin' } }));
     const check = new Check(savedRelease(logic), logic, { input: { owner: 'ann' } });
