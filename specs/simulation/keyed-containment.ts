@@ -3,7 +3,7 @@
  * answering, and every confirmed event must be applied, still queued, or a dead letter.
  */
 import { pause } from '../../machines/kernel/clock.ts';
-import { ATTEMPTS_MAX } from '../../supervisor/keyed/crash-isolation.ts';
+import { DEATHS_MAX } from '../../supervisor/durable/failure.ts';
 import { BATCH_CHARS_MAX } from '../../supervisor/keyed/store.ts';
 import { auditedOf } from '../support/keyed/audit.ts';
 import { ordersOf, shopOf } from '../support/keyed/shop.ts';
@@ -33,7 +33,7 @@ const NOTE_WRITES = `CREATE TABLE written (record TEXT); ${noting('INSERT')} ${n
 const TRACES = `SELECT record AS text FROM written
   UNION SELECT event FROM mesh_mail UNION SELECT event FROM mesh_dead_letter`;
 const WITH_WORK = `SELECT path FROM mesh_mail UNION SELECT path FROM mesh_actor WHERE wake_at IS NOT NULL`;
-const ON_LAST_TRIAL = `SELECT path FROM mesh_attempt WHERE attempts >= ${ATTEMPTS_MAX}`;
+const ON_LAST_TRIAL = `SELECT path FROM mesh_attempt WHERE attempts >= ${DEATHS_MAX}`;
 const SET_ASIDE = 'SELECT path FROM mesh_hold UNION SELECT path FROM mesh_quarantine';
 
 /** Each fault, and the share of the seeds that have it. The expensive ones are rare. */

@@ -16,6 +16,7 @@ import type {
 } from 'xstate';
 
 import { supervisorError } from '../errors.ts';
+import type { Unmirrored } from '../xstate/shape.ts';
 
 /**
  * A thread's memory limits in MiB. Omitted limits use Node's defaults. A thread that exceeds a
@@ -52,9 +53,6 @@ export interface ThreadPlace {
 
 /** A thread that blocks for longer than this is considered hung. */
 const HEARTBEAT_TIMEOUT_MS_DEFAULT = 5000;
-
-/** Snapshot members that need the machine itself, and so are available only in the thread. */
-type Unmirrored = 'can' | 'getMeta' | 'machine' | 'children' | 'toJSON' | `_${string}`;
 
 /** A snapshot as seen from outside its thread: a copy of the data, with `matches` and `hasTag`. */
 export type MirrorOf<Seen> = Seen extends { readonly value: unknown }

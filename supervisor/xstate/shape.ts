@@ -387,3 +387,6 @@ export function assertCanSupervise(feature: string): void {
     { hint: 'Install xstate@^5.31.', details: { version: XSTATE_VERSION } },
   );
 }
+
+/** Snapshot members that need the machine itself, and so are available only in its thread. */
+export type Unmirrored = 'can' | 'getMeta' | 'machine' | '_nodes' | 'children' | 'toJSON';

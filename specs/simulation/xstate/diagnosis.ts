@@ -55,7 +55,7 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'displaced-child-is-listed': ({ fact }) => fact.endsWith('childCount'),
     'effect-is-not-seen-yet': ({ uses }) =>
       uses(...PEEKS) && uses(...REF_SEND_FEATURES, ...WORK_KINDS),
-    'work-sees-later-state': ({ uses }) => uses(...WORK_THAT_WATCHES),
+    'work-sees-later-state': ({ uses }) => uses(...WORK_THAT_WATCHES, 'selfSendAfterAwait'),
   },
   keyed: {
     'undefined-in-message': ({ uses }) => uses('patchUndefined'),

@@ -15,7 +15,7 @@ export const ACCEPTED_CAUSES: Readonly<Record<string, string>> = {
   // In durable and keyed actors.
   'action-sees-end-of-step': 'In a custom action, `getSnapshot()` shows the end of the step, where XState shows the state before it.',
   'effect-is-not-seen-yet': 'Built-in actions and guards do not see what the custom actions and new children of the same commit will do.',
-  'work-sees-later-state': 'A promise or callback starts after the commit, so it misses the snapshots that other machines had until then.',
+  'work-sees-later-state': 'A promise, callback or `async` action starts after the commit, so it misses earlier snapshots and may finish in another order.',
   'displaced-child-is-listed': 'Several children of `spawnChild` without an id all stay in `children`.',
 
   // In keyed actors, and after a restore.
