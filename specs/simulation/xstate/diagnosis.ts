@@ -34,7 +34,7 @@ const leaks = ({ uses, actual, expected }: Evidence): boolean =>
 const isManagedCall = ({ uses, actual, expected }: Evidence): boolean =>
   uses(...CALL_KINDS) &&
   (count(expected, 'attempt ') > count(actual, 'attempt ') ||
-    uses('refSubscribe', 'snapshotsOfWork', 'callbackWatchesRef'));
+    uses('refSubscribe', 'snapshotsOfWork', 'callbackWatchesRef', 'selfSendAfterAwait'));
 
 const WORK_THAT_WATCHES = ['callbackWatchesRef', 'promiseWaitsForRef'];
 const PEEKS = ['peek', 'peekParent', 'keepSnapshot'];

@@ -11,6 +11,9 @@ export interface Job extends JobControls {
   readonly name: string;
 }
 
+/** After a known difference, a program can reach an endless loop that it avoids under XState. */
+const ACTIVITY_MAX = 5000;
+
 export class World {
   /** The effects since the last step of the script, by the name of their actor. */
   effects = new Map<string, string[]>();
@@ -42,6 +45,7 @@ export class World {
 
   /** Lists a promise, callback or observable as running. Returns the function that cancels it. */
   startJob(kind: string, input, { tick, finish }: JobControls): () => void {
+    if (this.activity > ACTIVITY_MAX) throw new Error('The program does not end.');
     const job: Job = {
       name: `${input?.me} ${kind} ${show(input)}`,
       tick,
