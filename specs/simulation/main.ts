@@ -12,7 +12,7 @@ import { runWorlds } from './outages.ts';
 import type { RunResult } from './world.ts';
 
 const USAGE =
-  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]] [--releases [--modes LIST] [--without-schemas]]';
+  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]] [--releases [--modes LIST] [--without-schemas]] [--operators [--modes LIST]]';
 /** Beyond this one run takes hours and gigabytes. */
 const PEERS_MAX = 1000;
 const SEEDS_MAX = 1_000_000;
@@ -43,6 +43,7 @@ function parseOptions(args: readonly string[]) {
       durable: { type: 'boolean', default: false },
       xstate: { type: 'boolean', default: false },
       releases: { type: 'boolean', default: false },
+      operators: { type: 'boolean', default: false },
       'without-schemas': { type: 'boolean', default: false },
       modes: { type: 'string' },
       with: { type: 'string' },
@@ -68,6 +69,8 @@ function parseOptions(args: readonly string[]) {
     isXState: values.xstate,
     /** Generated releases of a machine instead of peers. */
     isReleases: values.releases,
+    /** What operators see of keyed actors, instead of peers. */
+    isOperators: values.operators,
     hasSchemas: !values['without-schemas'],
     modes: values.modes,
     withFeatures: values.with,
@@ -156,6 +159,8 @@ async function main(options: Options): Promise<number> {
   if (options.isDurable) return (await import('./durable.ts')).runDurableSeeds(options);
   if (options.isXState) return (await import('./xstate/command.ts')).runXStateSeeds(options);
   if (options.isReleases) return (await import('./releases/command.ts')).runReleaseSeeds(options);
+  if (options.isOperators)
+    return (await import('./operators/command.ts')).runOperatorSeeds(options);
   const most = options.peers < LARGE_PEERS ? THREADS_MAX : 1;
   const threads = Math.min(options.seeds, availableParallelism(), most);
   const runners = Array.from({ length: threads }, () => createRunner(options));

@@ -36,6 +36,9 @@ export async function usePostgres(): Promise<AsyncDisposable> {
   };
 }
 
+export const ageEventIds = (ms: number) =>
+  database.client.query(`UPDATE ${SCHEMA}.mesh_id SET at = at - $1 * interval '1 ms'`, [ms]);
+
 /** Opens stores on the server. Each answer counts as activity of the world. */
 export function queuedPostgres(world: Pick<World, 'activity'>) {
   const { url, client } = database;
