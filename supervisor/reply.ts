@@ -23,7 +23,7 @@ interface Directory {
 export const reply = <Args extends ReplyArgs>(answer: (args: Args) => AnswerTo<Args['event']>) => {
   const action = anonymous((args: Args): void => {
     const { replyTo } = args.event as Asked<EventObject>;
-    if (replyTo === undefined) return;
+    if (typeof replyTo !== 'string') return;
     (args.system as Directory).get(replyTo)?.send(answer(args));
   });
   REPLY_BUILDERS.set(action, answer);

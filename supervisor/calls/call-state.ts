@@ -23,6 +23,8 @@ export interface CallState extends CallAttempt {
   readonly earlierAttempts?: number | undefined;
   /** The time of the `ask` that began the call, if one did. */
   readonly askedAtMs?: number | undefined;
+  /** The number of calls that its process had begun in the same millisecond, if any. */
+  readonly place?: number;
   /** Set during the backoff of such a call. It goes to the front of the queue afterwards. */
   readonly isBackingOff?: true | undefined;
   /** The trace context of the step that began the call. */
@@ -49,9 +51,23 @@ export function callIn(snapshot: unknown): CallState | undefined {
 export const isRunning = (call: CallState): boolean =>
   call.dueAtMs === undefined && !call.hasFailed;
 
-/** Orders the waiting calls: those of an `ask` newest first, and then the others by due time. */
-export const rankOf = ({ askedAtMs, dueAtMs = 0 }: CallState): number =>
-  askedAtMs === undefined ? dueAtMs : -askedAtMs;
+/** Ranks stay exact with this many places in a millisecond, and with this offset until the year 2109. */
+const PLACES = 1024;
+export const ASKED_OFFSET = 2 ** 43;
+
+/**
+ * Orders the waiting calls: those of an `ask` come first, and each group has its oldest call first. The
+ * rank is a time, minus ASKED_OFFSET for an `ask`. Its fraction orders the calls of one millisecond.
+ */
+export const rankOf = ({ askedAtMs, dueAtMs = 0, place = 0 }: CallState): number =>
+  (askedAtMs === undefined ? dueAtMs : askedAtMs - ASKED_OFFSET) +
+  Math.min(place, PLACES - 1) / PLACES;
+
+export const timeOfRank = (rank: number): number =>
+  Math.floor(rank < 0 ? rank + ASKED_OFFSET : rank);
+
+/** The highest rank that is due at this time. */
+export const rankDueAt = (nowMs: number): number => nowMs + (PLACES - 1) / PLACES;
 
 function* promisesIn(parent: unknown): Generator<readonly [string, CallState, Saved]> {
   for (const child of Object.values((parent as Saved | undefined)?.children ?? {})) {

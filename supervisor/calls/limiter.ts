@@ -77,7 +77,7 @@ export class Limiter {
       const nowMs = clock.monotonicNow();
       const intervalMs = 1000 / ((policy.perSecond ?? Infinity) * this.share);
       const allowedMs = Math.max(this.#heldUntilMs, this.#lastBeganMs + intervalMs);
-      const waitMs = Math.max(rank - clock.now(), allowedMs - nowMs);
+      const waitMs = Math.max(Math.floor(rank) - clock.now(), allowedMs - nowMs);
       if (waitMs > 0) {
         this.#timer = clock.setTimeout(() => this.advance(), Math.ceil(waitMs));
         break;

@@ -42,8 +42,8 @@ const REJECT = 'xstate.promise.reject';
 type CallSnapshot = Snapshot<unknown> & { readonly input?: unknown; readonly call?: CallState };
 type CallEvent = EventObject & { readonly data?: unknown };
 
-/** The number of keys that each tree has made. A test tree's random numbers are constant. */
-const keyCounts = new WeakMap<object, number>();
+/** Each tree's newest call. Its `count` goes into the key, because a test tree's random numbers are constant. */
+const newestCalls = new WeakMap<object, Readonly<Record<'count' | 'atMs' | 'place', number>>>();
 /** The last call that has succeeded in each supervised actor. */
 const lastResolved = new WeakMap<Cell, CallState>();
 /** The supervised actors in which a call has failed without an `onError`. */
@@ -115,12 +115,15 @@ class ManagedCall {
 
   #newCall(): CallState {
     const { host, random, clock } = this.#tree;
-    const count = (keyCounts.get(host) ?? 0) + 1;
-    keyCounts.set(host, count);
+    const nowMs = clock.now();
+    const last = newestCalls.get(host);
+    const count = (last?.count ?? 0) + 1;
+    const place = last?.atMs === nowMs ? last.place + 1 : 0;
+    newestCalls.set(host, { count, atMs: nowMs, place });
 
     const key = `${random.hex(12)}-${count.toString(36)}`;
-    const nowMs = clock.now();
-    const call = { key, attempt: 0, dueAtMs: nowMs, askedAtMs: askTime(this.#cell, nowMs) };
+    const askedAtMs = askTime(this.#cell, nowMs);
+    const call = { key, attempt: 0, dueAtMs: nowMs, askedAtMs, ...(place > 0 && { place }) };
     const trace = this.#tracer?.current();
     return trace ? { ...call, trace } : call;
   }
@@ -306,7 +309,7 @@ function askTime(cell: Cell, nowMs: number): number | undefined {
   const { askedAtMs = -Infinity } = lastResolved.get(cell.top) ?? {};
   for (let above = cell.parent; above; above = above.parent) {
     const event = currentEventOf(above.actor);
-    if (event && 'replyTo' in event && typeof event.replyTo === 'string') return nowMs;
+    if (event && cell.host.isRequest(event)) return nowMs;
     if (event?.type.startsWith('xstate.done.') && nowMs - askedAtMs < PRIORITY_MS) return askedAtMs;
   }
   return undefined;

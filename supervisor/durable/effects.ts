@@ -79,8 +79,9 @@ export class Effects {
       );
 
     // A reply to another process is committed as a message, together with the state that produced it.
-    const { replyTo } = (info as { event: { replyTo?: string } }).event;
-    const isCommitted = replyTo !== undefined && this.#actor.commitsMessagesTo(replyTo);
+    const { replyTo } = (info as { event: { replyTo?: unknown } }).event;
+    if (typeof replyTo !== 'string') return undefined;
+    const isCommitted = this.#actor.commitsMessagesTo(replyTo);
     if (!isCommitted) return this.defer(cell, 'action', type, () => perform(action));
     this.#actor.commitMessage(cell, replyTo, buildReply(info as never));
     return undefined;

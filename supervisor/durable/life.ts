@@ -18,6 +18,8 @@ type Phase = 'catchingUp' | 'live' | 'stopping' | 'ended';
 export interface Resumed extends Pick<DurableRecord, 'history' | 'spawned' | 'readyIn'> {
   readonly text: string;
   readonly failures: number;
+  /** The record before and after it was fitted to the machine. */
+  readonly records: Readonly<Record<'stored' | 'fitted', DurableRecord>>;
 }
 
 export class Life {

@@ -61,8 +61,19 @@ export interface DurableRecord {
   readonly readyIn?: StateValue | undefined;
   /** The latest steps, oldest first, if `resume.history` is set. */
   readonly history?: readonly SavedStep[] | undefined;
+  /** When a keyed actor entered its states. */
+  readonly stateTimes?: StateTimes | undefined;
   /** For each promise or timer that finished during a shutdown, its messages. See `repeated-work.ts`. */
   readonly sent?: Readonly<Record<string, SentMessage[]>> | undefined;
+}
+
+export interface StateTimes {
+  /** The label to which the times belong. */
+  readonly state: string;
+  /** The time of the last step that entered a state, or started or stopped a child machine. */
+  readonly sinceMs: number;
+  /** The times of the active states that were entered before that, by name. */
+  readonly older?: Readonly<Record<string, number>> | undefined;
 }
 
 export type SentMessage = readonly [position: number, workAndRecipientAndType: string];

@@ -152,6 +152,7 @@ export class Serializer {
       history: life.history.length === 0 ? undefined : life.history,
       hasEventLog: actor.log && true,
       readyIn: life.readyIn,
+      stateTimes: actor.stateTimer?.timesOf(state.snapshot, nowMs),
       sent: life.repeatedWork?.stored(),
     };
 

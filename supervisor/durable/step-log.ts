@@ -1,17 +1,31 @@
-/** How a durable actor reports its steps to an event log. Only keyed actors have one. */
-import type { EventObject } from 'xstate';
+/** How a durable actor reports its steps to an event log and a state timer. Only keyed actors have them. */
+import type { AnyMachineSnapshot, EventObject } from 'xstate';
 import type { Cell } from '../delivery/cell.ts';
-import type { Journal, JournalWrite } from './journal.ts';
+import type { Taken } from '../xstate/entered-states.ts';
+import type { Journal, JournalLetter, JournalWrite } from './journal.ts';
 import type { Split } from './parts.ts';
+import type { DurableRecord, StateTimes } from './record.ts';
 import type { Splitter } from './splitter.ts';
+import type { Undo } from './undo.ts';
 
 export interface StepLog {
   /** Returns the entries for a new incarnation. `record` is the one from which it has resumed. */
   started(top: Cell, record: string | null | undefined): string[];
   /** Called before each step of a turn. `source` is the sender, if it is inside the actor. */
   before(cell: Cell, source: Cell | 'timer' | undefined, event: EventObject): void;
-  /** Returns the turn's entries. `outputs` is the number of its messages and effects. */
-  after(outputs: number): string[];
+  /** Returns the turn's entries. It has other work if it has requested an effect, entered a state or changed a timer. */
+  after(messages: readonly JournalLetter[], hasOtherWork: boolean): string[];
+}
+
+export interface StateTimer {
+  /** Called for each incarnation. A fresh one has no records. */
+  begin(records?: Readonly<Record<'stored' | 'fitted', DurableRecord>>): void;
+  /** Called after each microstep of one of the actor's machines. */
+  stepped(cell: Cell, snapshot: AnyMachineSnapshot, transitions: readonly Taken[]): void;
+  childStarted(cell: Cell): void;
+  childStopped(cell: Cell): void;
+  /** Returns the times for a record with this snapshot. The result is the same object until a time changes. */
+  timesOf(snapshot: unknown, nowMs: number): StateTimes;
 }
 
 /** What the built-in journals can do beyond the public port. */
@@ -19,6 +33,7 @@ export interface LoggingJournal extends Journal {
   /** Set if the journal stores the `split` of a write instead of its `record`. */
   readonly createSplitter?: (() => Splitter) | undefined;
   logFor?(path: string): StepLog | undefined;
+  stateTimerFor?(path: string, undo: Undo): StateTimer | undefined;
 }
 
 export interface LoggedWrite extends JournalWrite {

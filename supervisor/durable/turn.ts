@@ -47,6 +47,8 @@ export interface Turn extends Marks {
   readonly before: Snapshot<unknown> | undefined;
   readonly topBefore: Snapshot<unknown> | undefined;
   undoLog: (() => void)[] | undefined;
+  /** See `Undo.add`. */
+  hasChanges: boolean;
   /** Whether the turn has delivered a further event. */
   hasJoined: boolean;
 }
@@ -154,6 +156,7 @@ export class Turns {
       messages,
       outcomes,
       undoLog: undefined,
+      hasChanges: false,
       hasJoined: false,
     });
   }
@@ -167,8 +170,9 @@ export class Turns {
       invariants.check(!life.cell, "A turn has ended before a child's error was delivered.", path);
     if (log === undefined) return;
 
-    const { effects, messages } = commit.marks;
-    commit.addToLog(log.after(effects - turn.effects + messages - turn.messages));
+    const { effects, messages } = commit.open;
+    const hasOtherWork = turn.hasChanges || effects.length > turn.effects;
+    commit.addToLog(log.after(messages.slice(turn.messages), hasOtherWork));
   }
 
   /** Delivers an event within the open turn. */
@@ -211,7 +215,7 @@ export class Turns {
     const state = stateLabel(snapshotOf(cell.top.actor));
     history.push([persistence.clock.now(), event.type.slice(0, TYPE_CHARS_MAX), state]);
     const dropped = history.splice(0, history.length - (options.history ?? 0));
-    undo.add(() => (history.pop(), history.unshift(...dropped)));
+    undo.addNote(() => (history.pop(), history.unshift(...dropped)));
   }
 
   /** A timer starts a new trace, as it would after a restart. */

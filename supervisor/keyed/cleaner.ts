@@ -2,12 +2,12 @@
 import type { Sample } from '../metric-text.ts';
 import { clusterError } from './errors.ts';
 import { Loop, type ClusterScope } from './loop.ts';
+import { MS_MAX, promisedBy } from './retention.ts';
 import { DEAD_LETTER_LIMITS, type DeadLetterRule } from './store.ts';
 import type { Trial } from './trial.ts';
 
 const CLEAN_UP_MS = 60_000;
-/** These take the place of Infinity. Each database can calculate with them. */
-const MS_MAX = 1000 * 365 * 24 * 3_600_000;
+/** This takes the place of Infinity. */
 const COUNT_MAX = 2 ** 31 - 1;
 
 export class Cleaner {
@@ -68,12 +68,15 @@ export class Cleaner {
   }
 
   async #turn(): Promise<number> {
-    const { store, clock } = this.#scope;
+    const { store, clock, kinds } = this.#scope;
     // A loop takes its first turn without being woken.
     if (this.#cleanedMs === -Infinity || this.#trial?.isOver() === false) return Infinity;
     const rules = [...this.#dropped.keys()];
+    const retention = kinds.flatMap((kind) =>
+      promisedBy(kind).map((promise) => ({ ...promise, path: kind.path })),
+    );
     const { hasMore } = await this.#loop.retry('Cleaning up', async () => {
-      const cleaned = await store.cleanUp(clock.now(), rules);
+      const cleaned = await store.cleanUp(clock.now(), rules, retention);
       // Report here, because `retry` does not return once the loop has stopped.
       rules.forEach((rule, at) => this.#report(rule, cleaned.dropped[at] ?? 0));
       return cleaned;

@@ -39,6 +39,7 @@ function storedChanges(changes: Changes, toStored: Translate): Changes {
     calls: map(changes.calls),
     fields: map(changes.fields),
     crashes: map(changes.crashes),
+    failures: map(changes.failures),
     log: list(changes.log),
     states: map(changes.states),
     attempts: map(changes.attempts),
@@ -136,10 +137,11 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
       changes.abandoned.push(...current(changes.abandoned.splice(0)));
       return result;
     },
-    cleanUp: (nowMs, rules) =>
+    cleanUp: (nowMs, rules, retention = []) =>
       store.cleanUp(
         nowMs,
         rules?.map((rule) => ({ ...rule, supervisor: toStored(rule.supervisor) })),
+        stored(retention),
       ),
 
     async overview() {
@@ -156,14 +158,18 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
     },
     find: (prefix, limit, after = '') =>
       store.find(toStored(prefix), limit, toStored(after)).then(current),
-    counts: (supervisor, untilMs) => store.counts(toStored(supervisor), untilMs),
-    suspendedCounts: (supervisor, untilMs) => store.suspendedCounts(toStored(supervisor), untilMs),
+    counts: (supervisor, ...age) => store.counts(toStored(supervisor), ...age),
+    suspendedCounts: (supervisor, ...age) => store.suspendedCounts(toStored(supervisor), ...age),
     total: (supervisor) => store.total(toStored(supervisor)),
     list: (supervisor, page) =>
       store.list(toStored(supervisor), { ...page, after: toStored(page.after) }).then(current),
     entryTimes: (paths) => store.entryTimes(paths.map(toStored)).then(current),
     log: (path, page) => store.log(toStored(path), page),
     health: (paths) => store.health(paths.map(toStored)).then(current),
+    async failing() {
+      const { supervisors, newest } = await store.failing();
+      return { supervisors: current(supervisors), newest: current(newest) };
+    },
     queued: (path) => store.queued(toStored(path)).then(current),
     async gauges(max) {
       const gauges = await store.gauges(max);

@@ -52,6 +52,8 @@ interface PendingCall extends Record<'path' | 'id' | 'address', string> {
   readonly isDuplicate: boolean;
   readonly sinceMs: number;
   pollAtMs: number;
+  /** Sends the message again. */
+  repeat(): void;
 }
 
 export class Outcomes {
@@ -101,11 +103,19 @@ export class Outcomes {
       const address = asked.replyTo as string;
       const local = address.slice(address.indexOf('//'));
       const storedId = serializeId(path, id === undefined ? local : id) as string;
+      const repeat = (): void => {
+        if (waiting) this.#waiting.delete(waiting);
+        try {
+          send(asked);
+        } catch (error) {
+          asks.reject(address, error);
+        }
+      };
       const resolve = ({ isDuplicate }: DurableReceipt): void => {
         if (!asks.isPending(address)) return;
         const sinceMs = clock.monotonicNow();
         const pollAtMs = isDuplicate ? sinceMs : after(sinceMs, SLOW_MS);
-        waiting = { path, id: storedId, address, isDuplicate, sinceMs, pollAtMs };
+        waiting = { path, id: storedId, address, isDuplicate, sinceMs, pollAtMs, repeat };
         if (this.#waiting.add(waiting).size === 1 || isDuplicate) this.#loop.wake();
       };
       post(isAsk ? asked : event, (text) => withId(text, storedId, isAsk ? undefined : local), {
@@ -159,11 +169,12 @@ export class Outcomes {
 
     if (due.length > 0)
       for (const outcome of await this.#loop.retry('Reading outcomes', () => store.outcomes(due)))
-        this.#settle((due[outcome.index] as PendingCall).address, outcome);
+        this.#settle(due[outcome.index] as PendingCall, outcome);
     return this.#waiting.size === 0 ? Infinity : POLL_MS;
   }
 
-  #settle(address: string, { state, firstAddress, outcome, reason, rev }: StoredOutcome): void {
+  #settle(call: PendingCall, { state, firstAddress, outcome, reason, rev }: StoredOutcome): void {
+    const { address, isDuplicate } = call;
     const { asks } = this.#tree;
     const isAsk = address.endsWith(REPLY_SUFFIX);
     const isSameKind = firstAddress?.endsWith(isAsk ? REPLY_SUFFIX : RECEIPT_SUFFIX);
@@ -176,6 +187,8 @@ export class Outcomes {
         reason === FINISHED ? 'finished' : reason === DELETED ? 'deleted' : 'dead_letter',
         reason,
       );
+    // The ID has expired since it stopped this message, or its actor was deleted. The event is new now.
+    else if (state === 'unknown' && isDuplicate && asks.isPending(address)) call.repeat();
     else if (state !== 'applied') return;
     else if (!isAsk) asks.resolve(address, { type: 'mesh.receipt', rev } as EventObject);
     // An actor may reply to an `ask` in a later step.

@@ -3,6 +3,8 @@
  * `self-test.ts` checks them against the installed XState.
  */
 import type { EventObject } from 'xstate';
+import type { Cell } from '../delivery/cell.ts';
+import type { CELL } from '../xstate/shape.ts';
 
 /**
  * An action or guard as it appears in a node or transition: a name, a name with parameters, or an
@@ -70,6 +72,7 @@ export interface Scope {
   readonly self: {
     /** Whether the actor is running uninspected. Undefined on XState's own actors. */
     readonly isQuiet?: boolean;
+    readonly [CELL]?: Cell | undefined;
   };
   readonly system: {
     /** False while inspection events have no observer. Undefined on XState's own system. */

@@ -7,6 +7,7 @@
 import type { EventObject } from 'xstate';
 import { MICROSTEPS_MAX, assertOwnLimit } from '../xstate/microstep-limit.ts';
 import { stopChild } from '../xstate/five.ts';
+import { CELL } from '../xstate/shape.ts';
 import {
   readsHistory,
   type Configuration,
@@ -146,6 +147,8 @@ export class Macrostep {
 
   #report(event: EventObject, transitions: readonly Transition[]): void {
     const { system, self } = this.scope;
+    const cell = self[CELL];
+    cell?.durability?.stateTimer?.stepped(cell, this.snapshot, transitions);
     if (system._isInspected === false) return;
     const step = {
       type: '@xstate.microstep',

@@ -116,6 +116,7 @@ export function watchExit(durable: DurableActor, cell: Cell): void {
     cell.host.catchUp();
     durable.effects.beforeChange(cell);
     durable.undo.keep(actor);
+    durable.stateTimer?.childStopped(cell);
     stop();
   };
 

@@ -228,7 +228,7 @@ function messageOf({
   }
   const reply = exec && REPLY_BUILDERS.get(exec);
   const { replyTo } = info.event as { replyTo?: string };
-  return reply && replyTo !== undefined
+  return reply && typeof replyTo === 'string'
     ? { recipient: replyTo, event: reply(info as never) }
     : undefined;
 }

@@ -27,8 +27,12 @@ function specOf(work: (key: number) => Promise<void>) {
 async function play(dice: WeightedDice, world: World, trace: string[]): Promise<void> {
   const gate = Promise.withResolvers<void>();
   const begun: number[] = [];
-  const spec = specOf((key) => (begun.push(key), gate.promise));
-  const tree = await world.until(world.storage.start(spec, { logger: () => {} }));
+  const spec = specOf((key) => {
+    begun.push(key);
+    world.activity++;
+    return gate.promise;
+  });
+  const tree = await world.storage.start(spec, { logger: () => {} });
   const ways = {
     ask: (path) => tree.ask(path, { type: 'send' }),
     sendDurably: (path) => tree.sendDurably(path, { type: 'send' }),
@@ -50,7 +54,7 @@ async function play(dice: WeightedDice, world: World, trace: string[]): Promise<
     await world.until(Promise.all(calls));
 
     gate.resolve();
-    await world.pass(1000);
+    for (let ms = 0; ms < 1000 && begun.length <= count; ms += 10) await world.pass(10);
     expectEqual('calls', 'the order of the calls', begun, [0, ...asked, ...others]);
   } finally {
     await world.until(tree.stop());

@@ -116,7 +116,7 @@ class History {
     });
     this.#model.release(retention);
     const options = { logger: () => {}, checkRelease: false };
-    this.#tree = await this.#call(this.#world.storage.start(spec, options));
+    this.#tree = await this.#world.storage.start(spec, options);
   }
 
   /** A read runs the cleanup if it is due. */

@@ -6,13 +6,15 @@ import { describeGaps } from '../../durable/parts.ts';
 import { toPlainJson } from '../../durable/plain-json.ts';
 import { readRecord } from '../../durable/record.ts';
 import { REPAIRED, ambiguityIn, salvage } from '../../durable/repair.ts';
-import { isInState } from '../../durable/state-label.ts';
+import { isInState, stateLabel, storedLabel } from '../../durable/state-label.ts';
 import { withRenewedCalls } from '../../calls/call-state.ts';
 import { clusterError } from '../errors.ts';
 import type { Kind } from '../kind.ts';
 import { PAUSED } from './operations-store.ts';
 import { indexEntryOf, inputOf, snapshotFrom } from '../records.ts';
+import type { FieldValue } from '../store.ts';
 import { fittedState } from './state-index.ts';
+import { relabelledTimes, timesAfter, timesIn } from './state-times.ts';
 
 export type Command =
   | {
@@ -21,6 +23,8 @@ export type Command =
       readonly state?: string | undefined;
       /** For a group, whether the actor must still be suspended or paused, or still not. */
       readonly isHeld?: boolean | undefined;
+      /** For a group, the value that one of the actor's `fields` must still have. */
+      readonly field?: FieldValue | undefined;
       /** For a group, the time by which the actor must have entered its state. See `skipTooRecent`. */
       readonly untilMs?: number | undefined;
     }
@@ -35,6 +39,8 @@ export interface Subject {
   /** Undefined if the actor has never been saved. */
   readonly record: string | null | undefined;
   readonly isDamaged?: boolean;
+  /** False if the actor has lost the command's `field`. */
+  readonly hasField?: boolean;
   readonly rev: number;
   readonly suspensionCode: string | null;
 }
@@ -73,6 +79,7 @@ export function decide(
   }[type];
   // A command that was queued before a release has the stored name of the state.
   const isMember =
+    subject.hasField !== false &&
     (state === undefined ||
       isInState(indexEntryOf(record).state, state) ||
       isInState(fittedState(kind, subject.path, record), state)) &&
@@ -114,12 +121,16 @@ function repaired(
   const { record, addresses } = fitRepair(path, stored, snapshot, { logic, resume, input });
   const { failures: _, ...rest } = record;
   const children = new Set([...(addresses?.values() ?? [])].flat());
+  const own = timesIn(stored);
+  const times = own && relabelledTimes(logic, own, fittedState(kind, path, text));
+  const state = storedLabel(stateLabel(record.snapshot));
   const fields = {
     ...kind.tag,
     migrates: resume.migrate && true,
     savedAtMs: nowMs,
     release: REPAIRED,
     beforeRepair: undefined,
+    stateTimes: times && (times.state === state ? times : timesAfter(times, [[nowMs, []]], state)),
   };
   const next = toPlainJson(path, { ...rest, ...fields }, children);
   if (next.length > RECORD_CHARS_MAX)

@@ -4,6 +4,7 @@ import { callIn } from '../../calls/call-state.ts';
 import { errorText } from '../../calls/managed-call.ts';
 import type { Cell } from '../../delivery/cell.ts';
 import { isCommand } from '../../delivery/commands.ts';
+import type { JournalLetter } from '../../durable/journal.ts';
 import { stateLabel } from '../../durable/state-label.ts';
 import type { StepLog } from '../../durable/step-log.ts';
 import { whyIgnored } from '../../xstate/ignored-event.ts';
@@ -71,12 +72,12 @@ export class EventLog implements StepLog {
     source: Cell | 'timer' | undefined,
     event: EventObject,
   ): Pick<Step, 'id' | 'from' | 'sourceName'> {
-    if (source === undefined) return originOf(this.#texts.get(event) ?? '', event);
+    if (source === undefined) return originOf(this.#texts.get(event) ?? '', event, this.#scope);
     if (source === 'timer') return { from: source };
     return { from: innerPath(source) || 'self', sourceName: srcOf(internals(source.actor)) };
   }
 
-  after(outputs: number): string[] {
+  after(messages: readonly JournalLetter[], hasOtherWork: boolean): string[] {
     const steps = this.#steps.splice(0);
     const [first] = steps;
     // A turn that crashes is taken back.
@@ -84,11 +85,18 @@ export class EventLog implements StepLog {
 
     const state = stateLabel(snapshotOf(first.cell.top));
     const previousState = state === this.#state ? undefined : this.#state;
-    const changesNothing = steps.every(({ cell, before, step }) => {
-      const { context, children } = snapshotOf(cell);
-      return !step.unhandled && context === before.context && children === before.children;
-    });
-    if (first.step.from === 'ask' && outputs <= 1 && changesNothing && !previousState) return [];
+    const { from, event } = first.step;
+    const isReply = ({ path }: JournalLetter): boolean => path === event['replyTo'];
+    const onlyReplies =
+      from === 'ask' &&
+      messages.length > 0 &&
+      messages.every(isReply) &&
+      !(hasOtherWork || previousState) &&
+      steps.every(({ cell, before, step }) => {
+        const { context, children } = snapshotOf(cell);
+        return !step.unhandled && context === before.context && children === before.children;
+      });
+    if (onlyReplies) return [];
 
     return steps.map(({ step }) =>
       this.#serialize({ ...step, state, ...(step === first.step && { previousState }) }),

@@ -5,9 +5,8 @@
 import type { OwnerScope } from '../commits.ts';
 import { slotOf, type Kind } from '../kind.ts';
 import { nextAfter } from '../pages.ts';
-import { indexEntryOf } from '../records.ts';
 import { SLOTS, type LoadedRow } from '../store.ts';
-import { fittedState } from './state-index.ts';
+import { fittedTimes } from './state-index.ts';
 
 type Row = Pick<LoadedRow, 'expiresAtMs'> & { readonly record: string | null | undefined };
 
@@ -57,10 +56,11 @@ export class Indexer {
     for (const row of rows) {
       const { path } = row;
       const { record, expiresAtMs } = inMemory(path) ?? row;
-      const { savedAtMs = clock.now() } = indexEntryOf(record);
-      const state = fittedState(kind, path, record);
-      const entry = { path, state, sinceMs: savedAtMs, expiresAtMs };
-      commits.next(path.length).states.set(path, entry);
+      const times = fittedTimes(kind, { path, record }, clock.now());
+      // A restore may have replaced the record with an older one in the same state.
+      const entry = { ...times, path, expiresAtMs, isExact: false };
+      const { states } = commits.next(path.length);
+      if (!states.has(path)) states.set(path, entry);
     }
     const next = nextAfter(paths, rows);
     if (next !== undefined) this.#lastPath = next;

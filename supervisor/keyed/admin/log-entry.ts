@@ -5,10 +5,9 @@ import { isHarmless, isSecretEvent, redactField } from '../../../machines/kernel
 import { SECRET, withoutCredentials, withoutPasswords } from '../../../machines/kernel/secrets.ts';
 import { isUnawaited } from '../../callbacks.ts';
 import { storedLabel } from '../../durable/state-label.ts';
-import type { Logger } from '../../ports.ts';
+import type { OwnerScope } from '../commits.ts';
 import type { LoggedEvent } from '../keyed.types.ts';
 import type { Kind } from '../kind.ts';
-import type { ClusterScope } from '../loop.ts';
 import { parsed } from '../records.ts';
 import { idIn } from './operations-store.ts';
 
@@ -20,7 +19,7 @@ const DEPTH_MAX = 50;
 /** A longer message is stored without its sender, which could push it over the size limit. */
 const SIGNED_CHARS_MAX = 1_000_000;
 
-export type EntryScope = Pick<ClusterScope, 'clock' | 'logger'>;
+export type EntryScope = Pick<OwnerScope, 'clock' | 'logger' | 'tree'>;
 
 export interface Step extends Omit<LoggedEvent, 'seq' | 'atMs' | 'event' | 'isCut'> {
   readonly event: AnyEventObject;
@@ -39,8 +38,12 @@ const SENDER =
   /^\{(?:"type":\[[^\t]*\t[^\]]*\],)?(?:"type":\{"trace":"[^"]*"\},)?"type":(\{"from":"(?:[^"\\]|\\.)*"\})/;
 
 /** Reads the ID and the sender of a stored message. */
-export function originOf(text: string, event: EventObject): Pick<Step, 'id' | 'from'> {
-  const { from = 'replyTo' in event ? 'ask' : 'send' } = parsed(
+export function originOf(
+  text: string,
+  event: EventObject,
+  { tree }: EntryScope,
+): Pick<Step, 'id' | 'from'> {
+  const { from = tree.host.isRequest(event) ? 'ask' : 'send' } = parsed(
     SENDER.exec(text)?.[1] ?? '{}',
   ) as Partial<Step>;
   const { id } = parsed(`{"id":${idIn(text) ?? '""'}}`) as Partial<Step>;
@@ -76,10 +79,11 @@ function withoutSecrets(value: unknown, budget: { left: number }, depth = 0): un
 function payloadOf(
   { log, path }: Kind,
   { event, sourceName = '' }: Step,
-  logger: Logger | undefined,
+  { logger, tree }: EntryScope,
 ): string | undefined {
   try {
-    const { type, replyTo: _, ...fields } = event;
+    const { type, ...fields } = event;
+    if (tree.host.isRequest(event)) delete fields['replyTo'];
     if (isSecretEvent(`${type} ${sourceName}`) && !type.startsWith('xstate.error.'))
       for (const key in fields) if (!isHarmless(key, fields[key])) fields[key] = SECRET;
     if (typeof fields['error'] === 'string') fields['error'] = withoutCredentials(fields['error']);
@@ -95,10 +99,10 @@ function payloadOf(
   }
 }
 
-export function serializeEntry(kind: Kind, step: Step, { clock, logger }: EntryScope): string {
-  const atMs = clock.now();
+export function serializeEntry(kind: Kind, step: Step, scope: EntryScope): string {
+  const atMs = scope.clock.now();
   const { event, sourceName: _, ...fields } = step;
-  const payload = payloadOf(kind, step, logger);
+  const payload = payloadOf(kind, step, scope);
   return payload === undefined
     ? JSON.stringify({ atMs, ...fields, event: { type: storedLabel(event.type) }, isCut: true })
     : `${JSON.stringify({ atMs, ...fields }).slice(0, -1)},"event":${payload}}`;

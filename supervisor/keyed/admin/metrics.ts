@@ -50,6 +50,7 @@ export class ClusterMetrics {
       if (sizes[name] === UNCACHED_MAX)
         sizes[name] = (await this.#cached(name, () => store.gauges(ALL)))[name];
     const suspects = (await store.attempts()).filter(({ isWaiting }) => isWaiting);
+    const failing = await store.failing();
 
     const counts = await this.#cached(
       'states',
@@ -63,6 +64,11 @@ export class ClusterMetrics {
     return [
       gauge('actors', 'Stored keyed actors by state.', byState('actors')),
       gauge('actors_suspended', 'Suspended or paused keyed actors by state.', byState('held')),
+      gauge(
+        'actors_failing',
+        'Keyed actors that keep crashing, or are suspended because of an error.',
+        failing.supervisors.map(({ path, actors }) => [actors, { supervisor: path }]),
+      ),
       gauge(
         'suspects_waiting',
         'Actors that wait to start after repeated crashes of their process.',

@@ -3,11 +3,12 @@
  * rename or a migration, that differs from the state in a sleeping actor's record.
  */
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
-import { readRecord } from '../../durable/record.ts';
+import { readRecord, type StateTimes } from '../../durable/record.ts';
 import { fitRecord } from '../../durable/releases/fit-record.ts';
 import { stateLabel, storedLabel } from '../../durable/state-label.ts';
 import type { Kind } from '../kind.ts';
 import { indexEntryOf, inputOf, isOwnRelease } from '../records.ts';
+import { relabelledTimes } from './state-times.ts';
 
 /** Returns the label after `migrate` and `meta.renamed`, or the stored one if the record does not fit. */
 export function fittedState(kind: Kind, path: string, text: string | null | undefined): string {
@@ -27,8 +28,21 @@ export function fittedState(kind: Kind, path: string, text: string | null | unde
   }
 }
 
-/** Returns the label that the index has for a record, or undefined if only fitting it would tell. */
-export function knownState(kind: Kind, text: string | null | undefined): string | undefined {
+/** Returns the times that the index has for a record, or undefined if only fitting it would tell. */
+export function knownTimes(kind: Kind, text: string | null | undefined): StateTimes | undefined {
   const stored = indexEntryOf(text);
-  return text === null || (text && isOwnRelease(kind, stored)) ? stored.state : undefined;
+  return isOwnRelease(kind, stored) ? stored.times : undefined;
+}
+
+/** Returns the index entry for a record. Without its own times, the actor is as old as the record. */
+export function fittedTimes(
+  kind: Kind,
+  { path, record }: { readonly path: string; readonly record: string | null | undefined },
+  nowMs: number,
+): StateTimes & { readonly isExact: boolean } {
+  const { times, savedAtMs = nowMs } = indexEntryOf(record);
+  const state = fittedState(kind, path, record);
+  return times
+    ? { ...relabelledTimes(kind.template.logic, times, state), isExact: true }
+    : { state, sinceMs: savedAtMs, isExact: record === null };
 }

@@ -5,7 +5,13 @@ import { plainValue } from '../../../../machines/kernel/terminal-text.ts';
 import { actorPathOf } from '../../../../supervisor/child-path.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import { BATCH_MAX } from '../../../../supervisor/keyed/store.ts';
-import type { ActorFilter, CommandReport, Repair } from '../../../../supervisor/index.ts';
+import { isInState } from '../../../../supervisor/durable/state-label.ts';
+import type {
+  ActorFilter,
+  ActorQuery,
+  CommandReport,
+  Repair,
+} from '../../../../supervisor/index.ts';
 import { readTypedJson } from '../../../system/saved-text.ts';
 import type { ClusterClient } from '../../storage/keyed/file-requests.ts';
 import { prepareToActAsOwner } from '../journal/act-as-owner.ts';
@@ -15,6 +21,7 @@ import { count as countOption, milliseconds, text } from '../option-values.ts';
 import { age, counted, duration } from '../output/format.ts';
 import { table } from '../output/table.ts';
 import { locationOf, withCluster } from './open-journal.ts';
+import { warnOfUnknownState } from './unknown-state.ts';
 import { explainActor, formatEvent, formatExplanation } from './why.ts';
 
 const AGE_MS_MAX = 100 * 365 * 24 * 3_600_000;
@@ -30,6 +37,13 @@ export function filterOf(invocation: Invocation): ActorFilter | undefined {
     olderThanMs: milliseconds(invocation, 'olderThan', AGE_MS_MAX),
   };
   return Object.values(filter).some((value) => value !== undefined) ? filter : undefined;
+}
+
+function whereOf({ options }: Invocation): Pick<ActorQuery, 'where'> | undefined {
+  if (options['where'] === undefined) return undefined;
+  const [, field, value = ''] = /^([^=]+)=(.*)$/s.exec(text(options['where']) ?? '') ?? [];
+  if (field) return { where: { [field]: value } };
+  throw commandError('MESH_ERR_CLI_USAGE', '--where must be FIELD=VALUE, such as customer=ann.');
 }
 
 async function supervisorsOf(
@@ -66,6 +80,7 @@ const withActor: typeof withCluster = (invocation, use, access) => {
   const { target = '', path = target } = invocation.args;
   const useWithHint = async (cluster: ClusterClient): Promise<void> => {
     try {
+      await warnOfUnknownState(cluster, invocation, path);
       await use(cluster);
     } catch (error) {
       const hint = codeOf(error) === NOT_FOUND && (await pathHint(cluster, path));
@@ -94,6 +109,7 @@ function print<Row>(
 export const count: Run = (invocation) => {
   const filter = filterOf(invocation) ?? {};
   return withCluster(invocation, async (cluster) => {
+    await warnOfUnknownState(cluster, invocation);
     const rows = [];
     for (const supervisor of await supervisorsOf(cluster, invocation))
       for (const group of await cluster.count(supervisor, filter))
@@ -111,18 +127,17 @@ export const count: Run = (invocation) => {
 /** `mesh cluster ls` with a filter. */
 export function listActors(invocation: Invocation): Promise<void> {
   const limit = limitOf(invocation);
-  const { after, where, calls } = invocation.options;
-  const [, field, value = ''] = /^([^=]+)=(.*)$/s.exec(text(where) ?? '') ?? [];
-  if (where !== undefined && !field)
-    throw commandError('MESH_ERR_CLI_USAGE', '--where must be FIELD=VALUE, such as customer=ann.');
-
+  const { after, calls, failing } = invocation.options;
   const page = {
     ...filterOf(invocation),
+    ...whereOf(invocation),
     after: text(after),
-    ...(field && { where: { [field]: value } }),
     ...(calls === true && { calls }),
+    ...(failing === true && { failing }),
   };
+  const [field] = Object.keys(page.where ?? {});
   return withCluster(invocation, async (cluster) => {
+    await warnOfUnknownState(cluster, invocation);
     const rows = [];
     for (const supervisor of await supervisorsOf(cluster, invocation, field))
       if (rows.length < limit)
@@ -131,12 +146,12 @@ export function listActors(invocation: Invocation): Promise<void> {
       invocation,
       rows,
       'No actor matches.',
-      ['actor', 'state', 'for', 'suspended'],
+      ['actor', 'state', 'for', page.failing ? 'failure' : 'suspended'],
       (actor) => [
         actor.path,
         actor.state,
         actor.sinceMs === null ? '-' : age(actor.sinceMs, Date.now()),
-        actor.heldReason ?? '-',
+        actor.failure ?? actor.heldReason ?? '-',
       ],
     );
     if (rows.length === limit)
@@ -174,8 +189,9 @@ export const show: Run = (invocation) =>
   });
 
 export const history: Run = (invocation) => {
-  const { log, after, limit } = invocation.options;
+  const { log, newest, after, limit } = invocation.options;
   if (log === true) return listLog(invocation);
+  if (newest === true) throw commandError('MESH_ERR_CLI_USAGE', '--newest also needs --log.');
   if ((after ?? limit) === undefined) return listSteps(invocation);
   throw commandError('MESH_ERR_CLI_USAGE', '--after and --limit also need --log.');
 };
@@ -184,7 +200,8 @@ function listLog(invocation: Invocation): Promise<void> {
   const limit = limitOf(invocation);
   const after = countOption(invocation, 'after', { min: 0, max: Number.MAX_SAFE_INTEGER });
   return withActor(invocation, async (cluster) => {
-    const entries = await cluster.events(invocation.args['path'] ?? '', { after, limit });
+    const order = invocation.options['newest'] === true && { newestFirst: true };
+    const entries = await cluster.events(invocation.args['path'] ?? '', { after, limit, ...order });
     const none =
       'The log has no entries. Check the path, and that its keyed supervisor sets `log`.';
     print(invocation, entries, none, ['time', 'from', 'id', 'result', 'event'], (entry) => [
@@ -234,25 +251,48 @@ function assertConfirmed({ options }: Invocation, verb: string, total: number, n
 /** Without --yes, a command with a filter only counts. */
 const accessOf = ({ options }: Invocation) => (options['yes'] === true ? 'write' : 'read');
 
+type Verb = 'pause' | 'resume' | 'retry' | 'delete';
+
+async function countSelected(cluster: ClusterClient, verb: Verb, path: string, filter: ActorQuery) {
+  if (filter.where) {
+    let total = 0;
+    for (let after = ''; ;) {
+      const page = await cluster.list(path, { ...filter, after, limit: BATCH_MAX });
+      total += page.length;
+      if (page.length < BATCH_MAX) return total;
+      after = page.at(-1)?.path ?? '';
+    }
+  }
+
+  // Without a state, the age counts from the last change of any state, as it does for `delete`.
+  const { state } = filter;
+  const isAnyChange = verb === 'delete' && filter.olderThanMs !== undefined;
+  const groups = await cluster.count(path, isAnyChange ? { ...filter, state: undefined } : filter);
+  return groups
+    .filter((group) => state === undefined || isInState(group.state, state))
+    .reduce((sum, group) => sum + group.actors, 0);
+}
+
 const commandOf =
-  (verb: 'pause' | 'resume' | 'retry' | 'delete', done: string): Run =>
+  (verb: Verb, done: string): Run =>
   (invocation) => {
     const { path = '' } = invocation.args;
-    const filter = filterOf(invocation);
-    if (filter && filter.state === undefined && !filter.isHeld)
+    const where = whereOf(invocation);
+    const filter = where ? { ...filterOf(invocation), ...where } : filterOf(invocation);
+    if (filter && filter.state === undefined && !filter.isHeld && !where)
       throw commandError('MESH_ERR_CLI_USAGE', '--older-than also needs --state or --suspended.');
     if (filter && verb === 'resume') Object.assign(filter, { isHeld: true });
 
     return withActor(
       invocation,
       async (cluster) => {
-        if (filter) {
-          const total = (await cluster.count(path, filter)).reduce(
-            (sum, group) => sum + group.actors,
-            0,
+        if (filter)
+          assertConfirmed(
+            invocation,
+            verb,
+            await countSelected(cluster, verb, path, filter),
+            'actor',
           );
-          assertConfirmed(invocation, verb, total, 'actor');
-        }
         const result = await cluster[verb](filter ? { ...filter, supervisor: path } : path);
         report(invocation, result, done, 'actor');
       },

@@ -24,7 +24,7 @@ interface Imported {
 export const ls: Run = (invocation) => {
   const { options, out } = invocation;
   const key = options['find'];
-  const selects = options['where'] !== undefined || options['calls'] === true;
+  const selects = (options['where'] ?? options['calls'] ?? options['failing']) !== undefined;
   if (
     selects ||
     (filterOf(invocation) ?? options['supervisor'] ?? options['after'] ?? options['limit'])
@@ -140,11 +140,12 @@ function formatOverview(overview: ClusterOverview): string {
     held: suspended,
     quarantined,
   } = overview;
-  // A running program with an earlier release of the library answers without this field.
-  const suspects = (overview as Partial<ClusterOverview>).waitingSuspects ?? {
-    count: 0,
-    paths: [],
-  };
+  // A running program with an earlier release of the library answers without these fields.
+  const {
+    waitingSuspects: suspects = { count: 0, paths: [] },
+    failing = { count: 0, newest: [] },
+  } = overview as Partial<ClusterOverview>;
+  const listed = new Set(suspended.newest.map(({ path }) => path));
 
   const section: typeof table = (head, rows) => (rows.length > 0 ? table(head, rows) : '');
   const lease = (ms: number | null) => (ms === null ? '-' : ms < 0 ? 'over' : duration(ms));
@@ -168,7 +169,14 @@ function formatOverview(overview: ClusterOverview): string {
       ['supervisor', 'actors', 'slots', 'without owner'],
       supervisors.map(({ path, actors, slots, unowned }) => [path, actors, slots, unowned]),
     ),
-    `Queued messages: ${messages.waiting}. Dead letters: ${deadLetters.count}. Suspended actors: ${suspended.count}.`,
+    `Queued messages: ${messages.waiting}. Dead letters: ${deadLetters.count}. Suspended actors: ${suspended.count}.` +
+      (failing.count > 0 ? ` Failing actors: ${failing.count}. List them with --failing.` : ''),
+    section(
+      ['failing actor', 'age', 'reason'],
+      failing.newest
+        .filter(({ path }) => !listed.has(path))
+        .map(({ path, ageMs, reason }) => [path, duration(ageMs), reason]),
+    ),
     section(
       [`waiting to start after crashes of the process (${suspects.count})`],
       suspects.paths.map((path) => [path]),

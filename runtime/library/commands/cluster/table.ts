@@ -18,6 +18,10 @@ const FILTER: readonly OptionSpec[] = [
     summary: 'select the actors that entered their state at least this long ago',
   },
 ];
+const WHERE: OptionSpec = {
+  flags: '--where <field=value>',
+  summary: 'select the actors with this value in one of their `fields`',
+};
 const SUPERVISOR: OptionSpec = {
   flags: '--supervisor <path>',
   summary: 'select the actors of one keyed supervisor',
@@ -53,9 +57,10 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         summary: 'list the actors whose key or path starts with this prefix',
       },
       ...FILTER,
+      WHERE,
       {
-        flags: '--where <field=value>',
-        summary: 'select the actors with this value in one of their `fields`',
+        flags: '--failing',
+        summary: 'select the actors that keep crashing, or are suspended because of an error',
       },
       {
         flags: '--calls',
@@ -99,6 +104,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     args: [ACTOR, JOURNAL],
     options: [
       { flags: '--log', summary: 'list its event log, with payloads, ids and senders' },
+      { flags: '--newest', summary: 'list the log from its newest entry backwards' },
       { flags: '--after <number>', summary: 'continue the log after this entry' },
       LIMIT,
       SCHEMA,
@@ -111,11 +117,11 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     args: [
       {
         name: '<path>',
-        summary: 'path of the actor, or of the supervisor with --state or --suspended',
+        summary: 'path of the actor, or of the supervisor with a filter',
       },
       JOURNAL,
     ],
-    options: [...FILTER, YES, SCHEMA],
+    options: [...FILTER, ...(verb === 'pause' || verb === 'retry' ? [WHERE] : []), YES, SCHEMA],
     examples: [
       `mesh cluster ${verb} shop/order/42`,
       `mesh cluster ${verb} shop/order ${filter} --yes`,

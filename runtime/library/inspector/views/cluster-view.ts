@@ -37,6 +37,11 @@ export function redacted<Actor extends Pick<KeyedActorView, 'suspended' | 'heldR
   return { ...actor, suspended: { ...actor.suspended, reason }, heldReason: reason };
 }
 
+const withShownReason = <Actor extends { reason: string }>(actor: Actor): Actor => ({
+  ...actor,
+  reason: shown(actor.reason) as string,
+});
+
 async function listed(cluster: Cluster, page: ClusterPage) {
   const { supervisor, ...filter } = page;
   const rows = await cluster.list(supervisor, { ...filter, limit: FOUND_MAX + 1 });
@@ -78,12 +83,10 @@ export async function clusterView(
       why: 'This tree has no keyed actors.',
       hint: 'Add `keyed: {}` to a pool.',
     };
-  const [{ mail: messages, deadLetters, held: suspended, ...rest }, found] = await Promise.all([
-    cluster.overview(),
-    cluster.find(text, FOUND_MAX + 1),
-  ]);
+  const [{ mail: messages, deadLetters, held: suspended, failing, ...rest }, found] =
+    await Promise.all([cluster.overview(), cluster.find(text, FOUND_MAX + 1)]);
   const matches = await findByField(cluster, rest.supervisors, text);
-  const newest = suspended.newest.map((one) => ({ ...one, reason: shown(one.reason) as string }));
+  const newest = suspended.newest.map(withShownReason);
   return {
     available: true,
     ...rest,
@@ -94,6 +97,8 @@ export async function clusterView(
     deadLetters: { count: deadLetters.count, rows: deadLetters.newest.map(lineOf) },
     suspended: { ...suspended, newest },
     held: { ...suspended, newest },
+    // An app with an earlier release of the library lists no failing actors.
+    ...(failing && { failing: { ...failing, newest: failing.newest.map(withShownReason) } }),
     found: found.slice(0, FOUND_MAX).map(redacted),
     matches: matches.slice(0, FOUND_MAX).map(redacted),
     hasMore: Math.max(found.length, matches.length) > FOUND_MAX,

@@ -1,5 +1,8 @@
 /** The SQL for metrics and for the details of an actor, for both databases. `@.` precedes each table. */
+import { ASKED_OFFSET } from '../../../../supervisor/calls/call-state.ts';
 import { CRASH_ID } from '../../../../supervisor/keyed/admin/last-crash.ts';
+import { PAUSED, type IndexEntry } from '../../../../supervisor/keyed/admin/operations-store.ts';
+import { parsed } from '../../../../supervisor/keyed/records.ts';
 import { REPLY_SLOT, SHOWN_MAX, SLOTS } from '../../../../supervisor/keyed/store.ts';
 
 /** `paths` is a table `r` with the column `path`. */
@@ -9,6 +12,29 @@ export function healthSql(paths: string, hasOutcomes = true): string {
   return `SELECT path, (SELECT code ${hold}) AS code, (SELECT reason ${hold}) AS reason,
     ${hasOutcomes ? crash : 'NULL'} AS crash FROM ${paths}`;
 }
+
+/** Selects the failing actors. The tables of older versions have no failures, or no suspensions either. */
+export function failingSql({ hasFailures = true, suspensions = '@.mesh_hold' } = {}): string {
+  const suspended = `SELECT path, reason, at FROM ${suspensions} AS h WHERE code <> '${PAUSED}'`;
+  const crashing = `SELECT path, reason, at FROM @.mesh_failure AS f
+    WHERE NOT EXISTS (SELECT 1 FROM @.mesh_hold WHERE path = f.path)`;
+  return `(${hasFailures ? `${suspended} UNION ALL ${crashing}` : suspended})`;
+}
+
+export const failingCountsSql = (failing: string): string => `SELECT path,
+  (SELECT count(*) FROM ${failing} AS a WHERE a.path > s.path || '/' AND a.path < s.path || '0') AS actors
+  FROM @.mesh_supervisor AS s ORDER BY path`;
+
+export const newestFailingSql = (failing: string, age: string): string =>
+  `SELECT path, reason, ${age} AS "ageMs" FROM ${failing} AS a ORDER BY at DESC, path LIMIT ${SHOWN_MAX}`;
+
+/** Parses the rows of the state index. The table of older states may be corrupt. */
+export const indexEntriesIn = (rows: readonly StoredEntry[]): IndexEntry[] =>
+  rows.map(({ older, ...entry }) =>
+    older ? { ...entry, older: parsed(older) as IndexEntry['older'] } : entry,
+  );
+
+export type StoredEntry = Omit<IndexEntry, 'older'> & { readonly older?: string | null };
 
 /** `age` is an expression for a message's age in milliseconds. */
 export const queuedSql = (age: string): string => `SELECT seq, path, event, ${age} AS "ageMs", total
@@ -31,7 +57,11 @@ export function gaugesSql(age: string): string {
 
 const RUNNABLE = `@.mesh_call AS c WHERE name = $2 AND (SELECT 1 FROM @.mesh_hold WHERE path = c.path) IS NULL`;
 
-/** A call that an `ask` began has the negated time of the `ask`. */
+const oldestCall = (time: string, where: string, order = ''): string =>
+  `SELECT (SELECT floor(${time}) FROM ${RUNNABLE} AND ${where} ORDER BY due_at ${order} LIMIT 1) AS due`;
+
+/** `due_at` is a rank. An earlier release stored the negated time for a call that an `ask` began. */
 export const CALL_QUEUE = `SELECT ${countUpTo('@.mesh_call WHERE name = $2 ORDER BY due_at')} AS waiting, min(due) AS "dueAtMs" FROM (
-  SELECT (SELECT due_at FROM ${RUNNABLE} AND due_at >= 0 ORDER BY due_at LIMIT 1) AS due UNION ALL
-  SELECT (SELECT -due_at FROM ${RUNNABLE} AND due_at < 0 ORDER BY due_at DESC LIMIT 1)) AS fronts`;
+  ${oldestCall('due_at', 'due_at >= 0')} UNION ALL
+  ${oldestCall(`due_at + ${ASKED_OFFSET}`, `due_at < ${-ASKED_OFFSET / 2}`)} UNION ALL
+  ${oldestCall('-due_at', `due_at >= ${-ASKED_OFFSET / 2} AND due_at < 0`, 'DESC')}) AS fronts`;

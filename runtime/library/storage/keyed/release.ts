@@ -3,8 +3,10 @@
  * and connects the trial in `supervisor/keyed/trial.ts` to the files with which `mesh` controls it.
  */
 import { crc32 } from 'node:zlib';
+import type { AnyStateMachine } from 'xstate';
 import type { Clock } from '../../../../machines/kernel/clock.ts';
-import { slotOf } from '../../../../supervisor/keyed/kind.ts';
+import { slotOf, type Kind } from '../../../../supervisor/keyed/kind.ts';
+import { promisesAfter } from '../../../../supervisor/keyed/retention.ts';
 import {
   SLOTS,
   type ClusterStore,
@@ -12,6 +14,7 @@ import {
 } from '../../../../supervisor/keyed/store.ts';
 import type { Admission } from '../../../../supervisor/keyed/trial.ts';
 import { isNewer } from '../../../../supervisor/durable/record.ts';
+import { familyOf, nodesOf } from '../../../../supervisor/durable/releases/chart.ts';
 import { renamedOf } from '../../../../supervisor/durable/releases/renamed.ts';
 import type { FormerPaths } from '../../../../supervisor/former-paths.ts';
 import type { Logger } from '../../../../supervisor/index.ts';
@@ -37,7 +40,7 @@ interface AdmitOptions {
 /** Rejects with MESH_ERR_CLUSTER_RELEASE_REFUSED. It only reads the store. */
 export async function admit(
   store: ClusterStore,
-  kinds: readonly Candidate[],
+  kinds: readonly Omit<Kind, 'firstSlot'>[],
   options: AdmitOptions,
 ): Promise<Admission> {
   const file = process.env['MESH_TRIAL_FILE'];
@@ -61,7 +64,15 @@ export async function admit(
   return { releases, trial };
 }
 
-const structures = new WeakMap<object, Pick<StoredRelease, 'chart' | 'finishing' | 'renamed'>>();
+const structures = new WeakMap<
+  object,
+  Pick<StoredRelease, 'chart' | 'childStates' | 'finishing' | 'renamed'>
+>();
+
+function childStatesOf(machine: AnyStateMachine): string[] {
+  const nodes = familyOf(machine).slice(1).flatMap(nodesOf);
+  return [...new Set(nodes.map(({ path }) => path.join('.')))];
+}
 
 export function describeRelease(
   candidate: Candidate,
@@ -73,6 +84,7 @@ export function describeRelease(
   if (isMachine(logic) && !structures.has(logic))
     structures.set(logic, {
       chart: chartOf(logic),
+      childStates: childStatesOf(logic),
       finishing: finishingStates(logic),
       renamed: Object.keys(renamedOf(logic)?.states ?? {}),
     });
@@ -100,7 +112,7 @@ export const isChanged = (old: StoredRelease | undefined, release: StoredRelease
 /** Returns the releases to store, after checking them if `isChecked` is set. */
 async function changedReleases(
   store: ClusterStore,
-  kinds: readonly Candidate[],
+  kinds: readonly Omit<Kind, 'firstSlot'>[],
   running: readonly StoredRelease[],
   isChecked: boolean,
   { clock, logger, formerPaths, lineage }: AdmitOptions,
@@ -116,6 +128,7 @@ async function changedReleases(
     const release = {
       ...describeRelease(kind, old, isChecked),
       fields,
+      retention: promisesAfter(old, kind, clock.now()),
       kinds: names,
       movedTo,
       ...lineage,
@@ -133,7 +146,17 @@ async function changedReleases(
     const isNew =
       hasChanged ||
       differIn(
-        ['chart', 'shapes', 'fields', 'kinds', 'movedTo', 'generation', 'displaced'],
+        [
+          'chart',
+          'childStates',
+          'shapes',
+          'fields',
+          'retention',
+          'kinds',
+          'movedTo',
+          'generation',
+          'displaced',
+        ],
         old,
         release,
       );

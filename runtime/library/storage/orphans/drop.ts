@@ -5,19 +5,21 @@ import { NOTE, recipientIn } from '../../../../supervisor/durable/moved-journal.
 import type { Journal, Logger } from '../../../../supervisor/index.ts';
 import { CLEANED_MAX, SLOTS } from '../../../../supervisor/keyed/store.ts';
 import { databaseOf } from '../journal/journal.sqlite.ts';
-import { hasTable } from '../sqlite/optional-tables.sqlite.ts';
+import { isTable } from '../journal/stored-parts.ts';
 import type { PostgresJournal } from '../postgres/postgres-journal.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
 
 /** The tables with rows for an actor. Outcomes are deleted with their IDs, and calls and fields with their actor. */
 const BY_PATH = ['mail', 'command', 'id', 'dead_letter', 'quarantine', 'hold', 'state', 'actor'];
+/** A journal may lack these. */
+const OPTIONAL = ['event', 'failure'];
 const BY_SLOT = ['attempt', 'indexed', 'survey', 'slot'];
 /** Leaves out the actors of another supervisor below the same path. */
 const MEMBERS = `path > $1 || '/' AND path < $1 || '0' AND substr(path, length($1) + 2) NOT LIKE '%/%'`;
 
 /** Each of these is repeated until it deletes nothing. */
-const batches = (hasLog: boolean) =>
-  (hasLog ? [...BY_PATH, 'event'] : BY_PATH).map(
+const batches = (optional: readonly string[]) =>
+  [...BY_PATH, ...optional].map(
     (table) => `DELETE FROM @.mesh_${table} WHERE path IN (
     SELECT path FROM @.mesh_${table} WHERE ${MEMBERS} LIMIT ${CLEANED_MAX})`,
   );
@@ -40,7 +42,7 @@ export async function dropInSqlite(db: Database, kind: string): Promise<void> {
   const run = (sql: string) =>
     db.statement(sql.replaceAll('@.', '').replaceAll('$1', '?1')).run(kind).changes;
 
-  for (const sql of batches(hasTable(db, 'mesh_event')))
+  for (const sql of batches(OPTIONAL.filter((name) => db.use(() => isTable(db, `mesh_${name}`)))))
     while (db.transaction(() => run(sql)) > 0) await nextTurn();
   db.transaction(() => UNREGISTER.forEach(run));
 }
@@ -58,8 +60,11 @@ export async function dropInPostgres(
   };
 
   try {
-    const logs = await connections.read(`SELECT WHERE to_regclass('@.mesh_event') IS NOT NULL`);
-    for (const sql of batches(logs.length > 0)) while (await deletes(sql));
+    const existing = await connections.read<{ name: string }>(
+      `SELECT name FROM unnest($1::text[]) AS name WHERE to_regclass('@.mesh_' || name) IS NOT NULL`,
+      OPTIONAL,
+    );
+    for (const sql of batches(existing.map(({ name }) => name))) while (await deletes(sql));
     await connections.exclusively(async (query) => {
       for (const sql of UNREGISTER) await query(sql, kind);
     });

@@ -55,6 +55,7 @@ const ACTOR_COLUMNS = {
 /** Says which of the tables that a journal may lack exist. */
 interface Tables {
   readonly hasOutcomes: boolean;
+  readonly hasFailuresAndAges: boolean;
   readonly hasLog: boolean;
 }
 
@@ -62,7 +63,7 @@ export function commitStatement(
   node: number,
   number: number,
   changes: Changes,
-  { hasOutcomes, hasLog }: Tables,
+  { hasOutcomes, hasFailuresAndAges, hasLog }: Tables,
 ): Statement {
   const statement = fencedStatement(node, number, changes);
 
@@ -74,6 +75,10 @@ export function commitStatement(
   writeCommandResults(statement, changes);
   writeDeadLetters(statement, changes);
   writeStateIndex(statement, changes);
+  if (hasFailuresAndAges) {
+    writeOlderStates(statement, changes);
+    writeFailures(statement, changes);
+  }
   writeAttempts(statement, changes);
   liftSuspensions(statement, changes);
   deleteActorData(statement, changes, hasLog);
@@ -212,7 +217,10 @@ function insertDeadLetters(statement: Statement, from: string): void {
 }
 
 function writeStateIndex(statement: Statement, { states, indexed }: Changes): void {
-  if (states.size > 0) {
+  for (const [isExact, entries] of Map.groupBy(
+    states.values(),
+    (entry) => entry.isExact ?? false,
+  )) {
     const columns = {
       path: 'text',
       state: 'text',
@@ -220,14 +228,36 @@ function writeStateIndex(statement: Statement, { states, indexed }: Changes): vo
       expiresAtMs: 'float8',
     } as const;
     statement.add(`INSERT INTO @.mesh_state AS s (path, state, since, expires_at)
-      SELECT path, state, sinceMs, expiresAtMs FROM ${tableOf(statement.values, [...states.values()], columns)} WHERE ${MAY_WRITE}
+      SELECT path, state, sinceMs, expiresAtMs FROM ${tableOf(statement.values, entries, columns)} WHERE ${MAY_WRITE}
       ON CONFLICT (path) DO UPDATE SET state = excluded.state, expires_at = excluded.expires_at,
-        since = CASE WHEN s.state = excluded.state THEN s.since ELSE excluded.since END`);
+        since = CASE WHEN s.state = excluded.state AND ${!isExact} THEN s.since ELSE excluded.since END`);
   }
 
   if (indexed.length > 0)
     statement.add(`INSERT INTO @.mesh_indexed (slot, owner) SELECT unnest(${statement.bind(indexed)}::int[]), node FROM ${GUARD}
       ON CONFLICT (slot) DO UPDATE SET owner = excluded.owner`);
+}
+
+function writeOlderStates(statement: Statement, { states }: Changes): void {
+  const rows = [...states.values()].flatMap(({ path, sinceMs, older }) =>
+    older ? { path, sinceMs, older: JSON.stringify(older) } : [],
+  );
+  if (rows.length > 0)
+    statement.add(`INSERT INTO @.mesh_older_state SELECT path, sinceMs, older::jsonb
+      FROM ${tableOf(statement.values, rows, { path: 'text', sinceMs: 'float8', older: 'text' })} WHERE ${MAY_WRITE}
+      ON CONFLICT (path) DO UPDATE SET since = excluded.since, states = excluded.states`);
+}
+
+function writeFailures(statement: Statement, { failures }: Changes): void {
+  if (failures.size === 0) return;
+
+  const columns = { path: 'text', slot: 'int', reason: 'text' } as const;
+  const table = tableOf(statement.values, [...failures.values()], columns);
+  statement.add(`INSERT INTO @.mesh_failure (path, slot, reason) SELECT path, slot, reason FROM ${table}
+    WHERE reason IS NOT NULL AND ${MAY_WRITE} ON CONFLICT (path) DO UPDATE SET reason = excluded.reason`);
+  statement.add(
+    `DELETE FROM @.mesh_failure WHERE path IN (SELECT path FROM ${table} WHERE reason IS NULL) AND ${MAY_WRITE}`,
+  );
 }
 
 function writeAttempts(statement: Statement, { attempts }: Changes): void {

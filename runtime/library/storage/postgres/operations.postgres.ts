@@ -2,14 +2,33 @@
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import type {
   Gauges,
+  NamedStates,
   OperationsStore,
   StoredCommand,
 } from '../../../../supervisor/keyed/admin/operations-store.ts';
-import { BATCH_MAX, SLOTS, type OptionalTable } from '../../../../supervisor/keyed/store.ts';
+import { retentionIn } from '../../../../supervisor/keyed/retention.ts';
+import {
+  BATCH_MAX,
+  SLOTS,
+  type ClusterStore,
+  type OptionalTable,
+} from '../../../../supervisor/keyed/store.ts';
 import { UNKNOWN_STATE } from '../../../../supervisor/durable/state-label.ts';
 import { attemptsIn } from '../keyed/attempt-rows.ts';
 import type { Connections, Query } from './connections.postgres.ts';
-import { CALL_QUEUE, UNOWNED, gaugesSql, healthSql, queuedSql } from '../keyed/monitoring.ts';
+import {
+  CALL_QUEUE,
+  UNOWNED,
+  failingCountsSql,
+  failingSql,
+  gaugesSql,
+  healthSql,
+  indexEntriesIn,
+  newestFailingSql,
+  queuedSql,
+} from '../keyed/monitoring.ts';
+import { promisedSql, retentionJson } from '../keyed/retention.ts';
+import { RETENTION } from './cleanup.postgres.ts';
 import { HAS_LOG, hasTable } from './optional-tables.postgres.ts';
 import { firstPageSql } from '../keyed/pages.ts';
 import { typeBitsOf } from '../keyed/event-ids.ts';
@@ -22,16 +41,41 @@ const BELOW = `path > $1 || '/' AND path < $1 || '0'`;
 const STATE = `coalesce(state, '${UNKNOWN_STATE}')`;
 const AGE = 'round(extract(epoch FROM clock_timestamp() - at) * 1000)';
 
-/** `version` is that of the tables, which `mesh cluster` does not migrate. */
+const SUSPENDED_MS = `date_part('epoch', at) * 1000`;
+
+interface Tables extends Pick<ClusterStore, 'releases'> {
+  /** `mesh cluster` does not migrate the tables. */
+  readonly version: number;
+  /** The optional tables that are known to exist. */
+  readonly tables: Set<OptionalTable>;
+  /** `mesh_hold`, or an empty table in its place. */
+  readonly suspensions: string;
+}
+
 export function postgresOperations(
   connections: Connections,
-  version: number,
-  tables: Set<OptionalTable>,
+  { version, tables, suspensions, releases }: Tables,
 ): OperationsStore {
   const { query, read, writeSlowly } = connections;
   const column = async <Value>(run: Query, sql: string, ...values: unknown[]): Promise<Value[]> =>
     (await run<object>(sql, ...values)).map((row) => Object.values(row)[0] as Value);
   const has = async (table: OptionalTable) => tables.has(table) || hasTable(read, table);
+  const failing = failingSql({ hasFailures: version >= 5, suspensions });
+
+  /** The older states of the actor `t`, whose label has the time `since`. */
+  const olderSql = (since: string): string =>
+    version < 5
+      ? 'NULL::jsonb'
+      : `(SELECT states FROM @.mesh_older_state AS o WHERE o.path = t.path AND o.since = ${since})`;
+  /** When the actor entered the states whose names are in the array `names`. See `enteredAtMs`. */
+  const enteredSql = (since: string, names: string): string => `coalesce((
+    SELECT max(e.value::float8) FROM jsonb_each_text(${olderSql(since)}) AS e
+    WHERE e.key = ANY (${names}::text[]) HAVING count(*) = cardinality(${names}::text[])), ${since})`;
+  /** Follows a condition on the age of the label. The parameters 2 to 4 are the time and `namedValues`. */
+  const orEntered = (since: string, named: NamedStates | undefined): string =>
+    named ? `OR (state = ANY ($3::text[]) AND ${enteredSql(since, '$4')} <= $2)` : '';
+  const namedValues = (named: NamedStates | undefined) =>
+    named ? [named.states, named.names] : [];
 
   return {
     async supervisors() {
@@ -52,20 +96,23 @@ export function postgresOperations(
           WHERE NOT EXISTS (SELECT FROM @.mesh_indexed WHERE slot = s.slot AND owner = s.owner)`,
       ),
 
-    counts: (supervisor, untilMs) =>
+    counts: (supervisor, untilMs, named) =>
       read(
-        `SELECT state, count(*) AS actors FROM @.mesh_state WHERE ${BELOW} AND since <= $2 GROUP BY 1`,
+        `SELECT state, count(*) AS actors FROM @.mesh_state AS t
+          WHERE ${BELOW} AND (since <= $2 ${orEntered('t.since', named)}) GROUP BY 1`,
         supervisor,
         untilMs,
+        ...namedValues(named),
       ),
 
-    suspendedCounts: (supervisor, untilMs) =>
+    suspendedCounts: (supervisor, untilMs, named) =>
       read(
-        `SELECT ${STATE} AS state, count(*) AS held, count(*) - count(rev) AS unsaved FROM @.mesh_hold
-          LEFT JOIN @.mesh_state USING (path) LEFT JOIN @.mesh_actor USING (path)
-          WHERE ${BELOW} AND coalesce(since, 0) <= $2 GROUP BY 1`,
+        `SELECT ${STATE} AS state, count(*) AS held, count(*) - count(rev) AS unsaved FROM @.mesh_hold AS t
+          LEFT JOIN @.mesh_state AS s USING (path) LEFT JOIN @.mesh_actor USING (path)
+          WHERE ${BELOW} AND (coalesce(since, ${SUSPENDED_MS}) <= $2 ${orEntered('s.since', named)}) GROUP BY 1`,
         supervisor,
         untilMs,
+        ...namedValues(named),
       ),
 
     total: async (supervisor) =>
@@ -79,56 +126,85 @@ export function postgresOperations(
         SELECT label FROM found WHERE label IS NOT NULL`,
       ),
 
-    async list(
-      supervisor,
-      { states, untilMs, isHeld: isSuspended, after, limit, field, hasCalls },
-    ) {
+    async list(supervisor, page) {
+      const {
+        states,
+        names,
+        untilMs,
+        isHeld: isSuspended,
+        after,
+        limit,
+        field,
+        hasCalls,
+        isFailing,
+      } = page;
       if (field && !(await has('mesh_field'))) return [];
       if (hasCalls && !(await has('mesh_call'))) return [];
 
+      const values: unknown[] = [supervisor, after, untilMs, limit, states ?? null];
+      const bind = (value: unknown): string => `$${values.push(value)}`;
+      const wanted = names && bind(names);
       const isIn = (table: string) =>
-        `EXISTS (SELECT FROM @.${table} WHERE path = t.path OFFSET 0)`;
-      const filters = `${hasCalls ? `AND ${isIn('mesh_call')}` : ''}
-        ${isSuspended === undefined ? '' : `AND ${isIn('mesh_hold')} = ${isSuspended}`}`;
+        `EXISTS (SELECT FROM ${table} AS a WHERE path = t.path OFFSET 0)`;
+      const filters = `${hasCalls ? `AND ${isIn('@.mesh_call')}` : ''} ${isFailing ? `AND ${isIn(failing)}` : ''}
+        ${isSuspended === undefined ? '' : `AND ${isIn('@.mesh_hold')} = ${isSuspended}`}`;
       const source =
-        (field && '(SELECT path FROM @.mesh_field WHERE name = $6 AND value = $7)') ||
+        (field &&
+          `(SELECT path FROM @.mesh_field WHERE name = ${bind(field.name)} AND value = ${bind(field.value)})`) ||
+        (isFailing && failing) ||
         (isSuspended && '@.mesh_hold') ||
         (hasCalls && '(SELECT DISTINCT path FROM @.mesh_call ORDER BY path)');
       // LIMIT makes each join a lookup, whatever the statistics say.
       const lookup = (table: string, columns: string): string => `LEFT JOIN LATERAL (
         SELECT ${columns} FROM @.${table} WHERE path = t.path LIMIT 1) AS ${table} ON true`;
-      const page = (from: string, where: string): string => `SELECT path, ${STATE} AS state, since
-        FROM ${from} WHERE path > $1 || '/' AND path > $2 AND path < $1 || '0'
-          AND coalesce(since, 0) <= $3 AND ${where} ${filters} ORDER BY path LIMIT $4`;
+      const suspendedMs = `(SELECT ${SUSPENDED_MS} FROM @.mesh_hold WHERE path = t.path)`;
+      const select = (from: string, since: string, where: string): string => {
+        const entered = wanted ? enteredSql(since, wanted) : since;
+        return `SELECT path, ${STATE} AS state, ${entered} AS since
+          FROM ${from} WHERE path > $1 || '/' AND path > $2 AND path < $1 || '0'
+            AND (coalesce(since, ${suspendedMs}, 0) <= $3 OR ${entered} <= $3) AND ${where} ${filters} ORDER BY path LIMIT $4`;
+      };
       const found =
         source || !states || states.includes(UNKNOWN_STATE)
-          ? page(
+          ? select(
               `${source || '@.mesh_actor'} AS t ${lookup('mesh_state', 'state, since')}`,
+              'mesh_state.since',
               `($5::text[] IS NULL OR ${STATE} = ANY ($5))`,
             )
           : // Only the index on (state, path) can produce this order without sorting.
             `SELECT p.* FROM unnest($5::text[]) AS label, LATERAL (
-              ${page('@.mesh_state AS t', 'state BETWEEN label AND label').replace('BY path', 'BY t.state, path')}
+              ${select('@.mesh_state AS t', 't.since', 'state BETWEEN label AND label').replace('BY path', 'BY t.state, path')}
             ) AS p ORDER BY path LIMIT $4`;
+      const failure = `, (SELECT reason FROM ${failing} AS a WHERE path = t.path) AS failure`;
       const sql = `SELECT path, state, since AS "sinceMs", wake_at AS "wakeAtMs", code AS "heldCode",
-          reason AS "heldReason" FROM (${found}) AS t
+          reason AS "heldReason" ${isFailing ? failure : ''} FROM (${found}) AS t
         ${lookup('mesh_actor', 'wake_at')} ${lookup('mesh_hold', 'code, reason')} ORDER BY path`;
-      const sought = field ? [field.name, field.value] : [];
-      return read(sql, supervisor, after, untilMs, limit, states ?? null, ...sought);
+      return read(sql, ...values);
     },
 
     async log(path, { after, before, nowMs, limit, isNewestFirst }) {
+      if (!(await has('mesh_event'))) return [];
       // The addition keeps the planner off the index on `expires_at`.
-      const sql = `SELECT seq, entry FROM @.mesh_event WHERE path = $1 AND seq > $2 AND seq < $3
-        AND expires_at + 0 > $4 ORDER BY seq ${isNewestFirst ? 'DESC' : ''} LIMIT $5`;
-      return (await has('mesh_event')) ? read(sql, path, after, before, nowMs, limit) : [];
+      const sql = `SELECT seq, entry FROM @.mesh_event AS t WHERE path = $2 AND seq > $3 AND seq < $4
+        AND (expires_at + 0 > $5 OR ${promisedSql('mesh_event', RETENTION)} > $5)
+        ORDER BY seq ${isNewestFirst ? 'DESC' : ''} LIMIT $6`;
+      const retention = retentionJson(retentionIn(await releases()));
+      return read(sql, retention, path, after, before, nowMs, limit);
     },
 
-    entryTimes: (paths) =>
-      read(
-        'SELECT path, state, since AS "sinceMs" FROM @.mesh_state WHERE path = ANY ($1::text[])',
-        paths,
+    entryTimes: async (paths) =>
+      indexEntriesIn(
+        await read(
+          `SELECT path, state, since AS "sinceMs", ${olderSql('t.since')}::text AS older
+            FROM @.mesh_state AS t WHERE path = ANY ($1::text[])`,
+          paths,
+        ),
       ),
+
+    failing: async () => ({
+      supervisors: await read(failingCountsSql(failing)),
+      newest: await read(newestFailingSql(failing, AGE)),
+    }),
 
     health: (paths) => read(healthSql('unnest($1::text[]) AS r (path)', version >= 4), paths),
 
@@ -145,7 +221,7 @@ export function postgresOperations(
     },
 
     async exists(path) {
-      const sql = ['actor', 'hold', 'quarantine', 'mail'].map(
+      const sql = ['actor', 'hold', 'quarantine', 'mail', ...(version < 5 ? [] : ['failure'])].map(
         (of) => `SELECT FROM @.mesh_${of} WHERE path = $1`,
       );
       return (await read(`${sql.join(' UNION ALL ')} LIMIT 1`, path)).length > 0;

@@ -130,6 +130,20 @@ export const MIGRATIONS: readonly Migration[] = [
       CREATE TABLE @.mesh_release (path text PRIMARY KEY, release text NOT NULL);
     `,
   },
+  {
+    oldest: 1,
+    isOptional: true,
+    sql: `
+      -- The entry times of the states that are older than an actor's label. They apply while mesh_state has the same since.
+      CREATE TABLE @.mesh_older_state (
+        path text COLLATE "C" PRIMARY KEY REFERENCES @.mesh_state ON DELETE CASCADE, since float8 NOT NULL, states jsonb NOT NULL
+      );
+      -- Actors that have crashed and not recovered.
+      CREATE TABLE @.mesh_failure (
+        path text COLLATE "C" PRIMARY KEY, slot int NOT NULL, reason text NOT NULL, at timestamptz NOT NULL DEFAULT now()
+      );
+    `,
+  },
 ];
 
 /** The names of the tables that these steps create. */

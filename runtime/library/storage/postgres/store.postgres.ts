@@ -13,13 +13,11 @@ import {
 } from '../../../../supervisor/keyed/admin/operations-store.ts';
 import { releasesIn } from '../../../../supervisor/keyed/records.ts';
 import {
-  REPLY_RETENTION_MS,
   REPLY_SLOT,
   BATCH_CHARS_MAX,
   BATCH_MAX,
   CLEANED_MAX,
   ALL_INBOXES,
-  ID_RETENTION_MS,
   IdLocked,
   MESSAGES_MAX,
   PAGE_BYTES_MAX,
@@ -39,7 +37,7 @@ import {
   type StoredMessage,
   type StoredOverview,
 } from '../../../../supervisor/keyed/store.ts';
-import { QUARANTINED_MAX } from '../../../../supervisor/index.ts';
+import { retentionIn } from '../../../../supervisor/keyed/retention.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import { createSplitter } from '../journal/stored-parts.ts';
 import { SEQ_MAX, backlogSql } from '../keyed/backlog.ts';
@@ -48,10 +46,11 @@ import { tableOf } from './arrays.postgres.ts';
 import { EVENT_ID, commitStatement, renumber, savingOutcomes } from './commit.postgres.ts';
 import { processLogger } from '../../../system/process-logger.ts';
 import { SERVER_RUN, connectTo, type Connections, type Query } from './connections.postgres.ts';
-import { exceeding } from '../keyed/dead-letter-rules.ts';
+import { retentionJson } from '../keyed/retention.ts';
+import { cleanupStatement } from './cleanup.postgres.ts';
 import { SENDER, TYPE_HASH, isReused, typeBitsOf } from '../keyed/event-ids.ts';
 import { MASK_BYTE, postgresOperations } from './operations.postgres.ts';
-import { HAS_LOG, addTables } from './optional-tables.postgres.ts';
+import { addTables } from './optional-tables.postgres.ts';
 import { outcomesSql } from '../keyed/outcomes.ts';
 import { firstPageSql } from '../keyed/pages.ts';
 import { recordReader, type PageSql } from './parts.postgres.ts';
@@ -154,6 +153,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
   const queryRow = async <Row>(sql: string, ...values: unknown[]) =>
     (await query<Row>(sql, ...values))[0] as Row;
   const readRecords = recordReader(read);
+  const releases = async () =>
+    version < 4 ? [] : releasesIn(await read('SELECT path, release FROM @.mesh_release'));
 
   const lockPrefix = `mycelium ${schema} `;
   /** The optional tables that are known to exist. */
@@ -184,7 +185,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
   }
 
   return {
-    ...postgresOperations(connections, version, tables),
+    ...postgresOperations(connections, { version, tables, suspensions, releases }),
     createSplitter,
 
     outdated: version < 4 ? (feature) => tablesOutdated(feature, schema, version) : undefined,
@@ -304,6 +305,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
           WHERE i.slot = m.slot AND i.owner = m.previous),
         retried AS (DELETE FROM @.mesh_hold WHERE slot IN (SELECT slot FROM taken) AND code NOT IN ${LASTING_SUSPENSIONS}
           RETURNING path),
+        ${version < 5 ? '' : 'recovered AS (DELETE FROM @.mesh_failure WHERE slot IN (SELECT slot FROM taken)),'}
         parked AS (DELETE FROM @.mesh_mail WHERE seq < 0 AND path IN (TABLE retried) RETURNING *)
         ${renumber('parked', PARKED_OFFSET)}`;
       await query(sql, node, number, give, JSON.stringify(take));
@@ -473,8 +475,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
 
     releaseScans: () => read('SELECT slot, release FROM @.mesh_survey'),
 
-    releases: async () =>
-      version < 4 ? [] : releasesIn(await read('SELECT path, release FROM @.mesh_release')),
+    releases,
 
     async saveRelease({ path, ...release }) {
       const sql = `INSERT INTO @.mesh_release VALUES ($1, $2) ON CONFLICT (path) DO UPDATE SET release = $2`;
@@ -485,6 +486,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const { condition, consumed, parked, deliveredReplies } = changes;
       const { sql, values } = commitStatement(node, number, changes, {
         hasOutcomes: version >= 4,
+        hasFailuresAndAges: version >= 5,
         hasLog: tables.has('mesh_event'),
       });
       // A plan for these tables that was made while they were small would scan them.
@@ -505,37 +507,12 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return explainSkippedCommit(node, changes);
     },
 
-    async cleanUp(nowMs, rules = []) {
-      const dead = rules.map((rule, at) => {
-        const terms = {
-          schema: '@.',
-          path: `$${at + 2}::text`,
-          oldest: `now() - ${rule.keepMs} * ${MS}`,
-        };
-        return ['mesh_dead_letter', exceeding(rule, terms)];
-      });
-      const others = Object.entries({
-        mesh_actor: 'expires_at <= $1',
-        mesh_state: 'expires_at <= $1',
-        ...(tables.has('mesh_event') && { mesh_event: 'expires_at <= $1' }),
-        mesh_command: `result IS NOT NULL AND at < now() - ${REPLY_RETENTION_MS} * ${MS}`,
-        mesh_id: `at < now() - ${ID_RETENTION_MS} * ${MS}`,
-        mesh_sender: `at < now() - ${ID_RETENTION_MS} * ${MS}`,
-        mesh_mail: `slot = ${REPLY_SLOT} AND at < now() - ${REPLY_RETENTION_MS} * ${MS}`,
-        mesh_quarantine: `path IN (SELECT path FROM @.mesh_actor WHERE expires_at <= $1)
-          OR (SELECT count(*) FROM @.mesh_quarantine WHERE path = t.path AND seq > t.seq) >= ${QUARANTINED_MAX}`,
-      });
-
-      const parts = [...dead, ...others].map(
-        ([table, where], at) => `part${at} AS (DELETE FROM @.${table} WHERE ctid = ANY (ARRAY(
-          SELECT ctid FROM @.${table} AS t WHERE ${where} LIMIT ${CLEANED_MAX} FOR UPDATE SKIP LOCKED)) RETURNING 1)`,
-      );
-      const sizes = parts.map((_, at) => `(SELECT count(*) FROM part${at})`);
-      const sql = `WITH ${parts.join(', ')} SELECT to_json(ARRAY[${sizes.join(', ')}]) AS counts, ${HAS_LOG}`;
+    async cleanUp(nowMs, rules = [], own = []) {
+      const retention = retentionJson([...own, ...retentionIn(await releases())]);
+      const { sql, values } = cleanupStatement(nowMs, rules, retention, tables.has('mesh_event'));
       const { counts, hasLog } = await queryRow<{ counts: number[]; hasLog: boolean }>(
         sql,
-        nowMs,
-        ...rules.map(({ supervisor }) => supervisor),
+        ...values,
       );
 
       if (hasLog) tables.add('mesh_event');

@@ -3,16 +3,30 @@ import type { SQLInputValue } from 'node:sqlite';
 import type { Clock } from '../../../../machines/kernel/clock.ts';
 import type {
   Gauges,
+  NamedStates,
   OperationsStore,
   StoredCommand,
   StoredDeadLetter,
 } from '../../../../supervisor/keyed/admin/operations-store.ts';
+import { releasesIn } from '../../../../supervisor/keyed/records.ts';
+import { retentionIn, type Retention } from '../../../../supervisor/keyed/retention.ts';
 import { BATCH_MAX, SLOTS } from '../../../../supervisor/keyed/store.ts';
 import { UNKNOWN_STATE } from '../../../../supervisor/durable/state-label.ts';
 import type { ListedActor } from '../../../../supervisor/index.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
 import { attemptsIn } from '../keyed/attempt-rows.ts';
-import { CALL_QUEUE, UNOWNED, gaugesSql, healthSql, queuedSql } from '../keyed/monitoring.ts';
+import {
+  CALL_QUEUE,
+  UNOWNED,
+  failingCountsSql,
+  failingSql,
+  gaugesSql,
+  healthSql,
+  indexEntriesIn,
+  newestFailingSql,
+  queuedSql,
+} from '../keyed/monitoring.ts';
+import { promisedSql, retentionJson, type RetentionDialect } from '../keyed/retention.ts';
 import { hasTable } from './optional-tables.sqlite.ts';
 import { firstPage } from '../keyed/pages.ts';
 import { typeBitsOf } from '../keyed/event-ids.ts';
@@ -20,6 +34,33 @@ import { typeBitsOf } from '../keyed/event-ids.ts';
 /** Selects the actors of the supervisor in the first parameter. */
 const BELOW = `path > ?1 || '/' AND path < ?1 || '0'`;
 const STATE = `coalesce(state, '${UNKNOWN_STATE}')`;
+const FAILING = failingSql().replaceAll('@.', '');
+const OLDER = 'o.path = mesh_state.path AND o.since = mesh_state.since';
+
+/** When an actor entered the states whose names are in the JSON array `names`. See `enteredAtMs`. */
+const enteredSql = (names: string): string => `coalesce((SELECT max(e.value)
+  FROM mesh_older_state AS o, json_each(iif(json_valid(o.states), o.states, '{}')) AS e
+  WHERE ${OLDER} AND e.key IN (SELECT value FROM json_each(${names}))
+  HAVING count(*) = json_array_length(${names})), mesh_state.since)`;
+
+/** Follows a condition on the age of the label. The parameters 2 to 4 are the time and `namedValues`. */
+const OR_ENTERED = `OR (state IN (SELECT value FROM json_each(?3)) AND ${enteredSql('?4')} <= ?2)`;
+const namedValues = (named: NamedStates | undefined): string[] =>
+  named ? [JSON.stringify(named.states), JSON.stringify(named.names)] : [];
+
+/** Takes the result of `retentionJson` as the first parameter. */
+export const RETENTION: RetentionDialect = {
+  schema: '',
+  promises: `SELECT value ->> 'root' AS root, value ->> 'kind' AS kind, value ->> 'keep_ms' AS keep_ms,
+    value ->> 'until_ms' AS until_ms FROM json_each(?1)`,
+  numberIn: (column, key) =>
+    `CAST(substr(${column}, nullif(instr(${column}, '"${key}":'), 0) + ${key.length + 3}, 20) AS REAL)`,
+};
+
+export const storedRetention = (db: Database): Retention[] =>
+  retentionIn(
+    releasesIn(db.use(() => db.statement('SELECT path, release FROM mesh_release').all()) as never),
+  );
 
 export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
   const all = <Row>(sql: string, ...values: SQLInputValue[]): Row[] =>
@@ -55,21 +96,23 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
           USING (slot, owner) WHERE i.slot IS NULL`).join(),
       ),
 
-    counts: async (supervisor, untilMs) =>
+    counts: async (supervisor, untilMs, named) =>
       all(
         `SELECT state, count(*) AS actors FROM mesh_state INDEXED BY mesh_state_path
-          WHERE ${BELOW} AND since <= ?2 GROUP BY state`,
+          WHERE ${BELOW} AND (since <= ?2 ${named ? OR_ENTERED : ''}) GROUP BY state`,
         supervisor,
         untilMs,
+        ...namedValues(named),
       ),
 
-    suspendedCounts: async (supervisor, untilMs) =>
+    suspendedCounts: async (supervisor, untilMs, named) =>
       all(
         `SELECT ${STATE} AS state, count(*) AS held, count(*) - count(rev) AS unsaved FROM mesh_hold
           LEFT JOIN mesh_state USING (path) LEFT JOIN mesh_actor USING (path)
-          WHERE ${BELOW} AND coalesce(since, 0) <= ?2 GROUP BY 1`,
+          WHERE ${BELOW} AND (coalesce(since, at, 0) <= ?2 ${named ? OR_ENTERED : ''}) GROUP BY 1`,
         supervisor,
         untilMs,
+        ...namedValues(named),
       ),
 
     total: async (supervisor) =>
@@ -80,48 +123,59 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
           SELECT (SELECT min(state) FROM mesh_state WHERE state > label) FROM found WHERE label IS NOT NULL)
         SELECT label FROM found WHERE label IS NOT NULL`),
 
-    async list(
-      supervisor,
-      { states, untilMs, isHeld: isSuspended, after, limit, field, hasCalls },
-    ) {
+    async list(supervisor, query) {
+      const {
+        states,
+        names,
+        untilMs,
+        isHeld: isSuspended,
+        after,
+        limit,
+        field,
+        hasCalls,
+        isFailing,
+      } = query;
       if (field && !hasTable(db, 'mesh_field')) return [];
       if (hasCalls && !hasTable(db, 'mesh_call')) return [];
 
-      const values = [supervisor, after, untilMs, limit];
-      const page = (from: string, where: string): string => `SELECT path, ${STATE} AS state,
-          since AS sinceMs, wake_at AS wakeAtMs, code AS heldCode, reason AS heldReason FROM ${from}
-        WHERE path > max(?1 || '/', ?2) AND path < ?1 || '0' AND coalesce(since, 0) <= ?3 AND ${where}
+      const values = [supervisor, after, untilMs, limit, JSON.stringify(names ?? null)];
+      const since = `iif(?5 = 'null', since, ${enteredSql('?5')})`;
+      const failure = `(SELECT reason FROM ${FAILING} AS a WHERE a.path = found.path) AS failure`;
+      const select = (from: string, where: string): string => `SELECT path, ${STATE} AS state,
+          ${since} AS sinceMs, wake_at AS wakeAtMs, code AS heldCode, mesh_hold.reason AS heldReason FROM ${from}
+        WHERE path > max(?1 || '/', ?2) AND path < ?1 || '0' AND ${where}
+          AND (coalesce(since, mesh_hold.at, 0) <= ?3 OR ${since} <= ?3)
           ${isSuspended === undefined ? '' : `AND (code IS NOT NULL) = ${isSuspended}`}
+          ${isFailing ? `AND +path IN (SELECT path FROM ${FAILING})` : ''}
           ${hasCalls ? 'AND +path IN (SELECT path FROM mesh_call) GROUP BY path' : ''} ORDER BY path LIMIT ?4`;
+      const page: typeof select = (from, where) =>
+        isFailing
+          ? `SELECT *, ${failure} FROM (${select(from, where)}) AS found ORDER BY path`
+          : select(from, where);
       const joined = (...tables: string[]): string =>
         tables.map((table, at) => (at > 0 ? `LEFT JOIN ${table} USING (path)` : table)).join(' ');
-      const inStates = `(?5 = 'null' OR ${STATE} IN (SELECT value FROM json_each(?5)))`;
+      const inStates = `(?6 = 'null' OR ${STATE} IN (SELECT value FROM json_each(?6)))`;
       const list = JSON.stringify(states ?? null);
       const details = ['mesh_state', 'mesh_actor', 'mesh_hold'];
       if (field) {
         const sql = page(
           joined('mesh_field', ...details),
-          `name = ?6 AND value = ?7 AND ${inStates}`,
+          `name = ?7 AND value = ?8 AND ${inStates}`,
         );
         return all(sql, ...values, list, field.name, field.value);
       }
-      if (hasCalls) return all(page(joined('mesh_call', ...details), inStates), ...values, list);
-      if (isSuspended)
-        return all(
-          page(joined('mesh_hold', 'mesh_state', 'mesh_actor'), inStates),
-          ...values,
-          list,
-        );
-      if (!states || states.includes(UNKNOWN_STATE))
-        return all(
-          page(joined('mesh_actor', 'mesh_state', 'mesh_hold'), inStates),
-          ...values,
-          list,
-        );
+
+      const tables =
+        (isFailing && [`(SELECT path FROM ${FAILING})`, ...details]) ||
+        (hasCalls && ['mesh_call', ...details]) ||
+        (isSuspended && ['mesh_hold', 'mesh_state', 'mesh_actor']) ||
+        ((!states || states.includes(UNKNOWN_STATE)) && ['mesh_actor', 'mesh_state', 'mesh_hold']);
+      if (tables) return all(page(joined(...tables), inStates), ...values, list);
+
       const indexed = joined('mesh_state INDEXED BY mesh_state_path', 'mesh_actor', 'mesh_hold');
       // SQLite orders text by its UTF-8 bytes, and JavaScript by UTF-16 code units.
-      return states
-        .flatMap((state) => all<ListedActor>(page(indexed, 'state = ?5'), ...values, state))
+      return (states ?? [])
+        .flatMap((state) => all<ListedActor>(page(indexed, 'state = ?6'), ...values, state))
         .map((actor) => [Buffer.from(actor.path), actor] as const)
         .sort(([a], [b]) => a.compare(b))
         .slice(0, limit)
@@ -129,16 +183,25 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
     },
 
     async log(path, { after, before, nowMs, limit, isNewestFirst }) {
-      const sql = `SELECT seq, entry FROM mesh_event INDEXED BY mesh_event_path WHERE path = ? AND seq > ? AND seq < ?
-        AND expires_at > ? ORDER BY seq ${isNewestFirst ? 'DESC' : ''} LIMIT ?`;
-      return hasTable(db, 'mesh_event') ? all(sql, path, after, before, nowMs, limit) : [];
+      if (!hasTable(db, 'mesh_event')) return [];
+      const sql = `SELECT seq, entry FROM mesh_event AS t INDEXED BY mesh_event_path WHERE path = ?2 AND seq > ?3 AND seq < ?4
+        AND (expires_at > ?5 OR ${promisedSql('mesh_event', RETENTION)} > ?5) ORDER BY seq ${isNewestFirst ? 'DESC' : ''} LIMIT ?6`;
+      return all(sql, retentionJson(storedRetention(db)), path, after, before, nowMs, limit);
     },
 
     entryTimes: async (paths) =>
-      all(
-        'SELECT path, state, since AS sinceMs FROM mesh_state WHERE path IN (SELECT value FROM json_each(?))',
-        JSON.stringify(paths),
+      indexEntriesIn(
+        all(
+          `SELECT path, state, since AS sinceMs, (SELECT CAST(states AS TEXT) FROM mesh_older_state AS o WHERE ${OLDER}) AS older
+            FROM mesh_state WHERE path IN (SELECT value FROM json_each(?))`,
+          JSON.stringify(paths),
+        ),
       ),
+
+    failing: async () => ({
+      supervisors: shared(failingCountsSql(FAILING)),
+      newest: shared(newestFailingSql(FAILING, '$1 - at'), clock.now()),
+    }),
 
     health: async (paths) =>
       shared(healthSql('(SELECT value AS path FROM json_each($1)) AS r'), JSON.stringify(paths)),
@@ -158,6 +221,7 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
     exists: async (path) =>
       column(
         `SELECT 1 FROM mesh_actor WHERE path = ?1 UNION ALL SELECT 1 FROM mesh_hold WHERE path = ?1
+          UNION ALL SELECT 1 FROM mesh_failure WHERE path = ?1
           UNION ALL SELECT 1 FROM mesh_quarantine WHERE path = ?1 UNION ALL SELECT 1 FROM mesh_mail WHERE path = ?1 LIMIT 1`,
         path,
       ).length > 0,

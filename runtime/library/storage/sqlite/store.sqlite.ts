@@ -56,11 +56,17 @@ import {
 } from '../keyed/checksum.ts';
 import { exceeding } from '../keyed/dead-letter-rules.ts';
 import { TYPE_HASH, isReused, typeBitsOf } from '../keyed/event-ids.ts';
-import { parseVersions, sqliteOperations } from './operations.sqlite.ts';
+import {
+  RETENTION,
+  parseVersions,
+  sqliteOperations,
+  storedRetention,
+} from './operations.sqlite.ts';
 import { OPTIONAL_TABLES, hasTable, writeOptionalRows } from './optional-tables.sqlite.ts';
 import { outcomesAmong, outcomesSql } from '../keyed/outcomes.ts';
 import { firstPage, recordPage } from '../keyed/pages.ts';
 import { presenceStore } from '../keyed/presence.ts';
+import { promisedSql, retentionJson, type ExpiringTable } from '../keyed/retention.ts';
 
 /**
  * The same tables as in `schema.postgres.ts`. They are added when a journal first gets keyed
@@ -104,6 +110,9 @@ const SCHEMA = `
   CREATE TABLE IF NOT EXISTS mesh_outcome (address TEXT PRIMARY KEY, path TEXT, id TEXT, outcome TEXT,
     UNIQUE (path, id), FOREIGN KEY (path, id) REFERENCES mesh_id ON DELETE CASCADE);
   CREATE TABLE IF NOT EXISTS mesh_release (path TEXT PRIMARY KEY, release TEXT);
+  CREATE TABLE IF NOT EXISTS mesh_older_state (
+    path TEXT PRIMARY KEY REFERENCES mesh_state ON DELETE CASCADE, since REAL, states TEXT) WITHOUT ROWID;
+  CREATE TABLE IF NOT EXISTS mesh_failure (path TEXT PRIMARY KEY, slot INTEGER, reason TEXT, at REAL);
 `;
 
 const SELECTED = `(substr(?1, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?2))
@@ -229,9 +238,12 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   /** Writes the part of a commit that serves operators. */
   const commitOperations = (node: number, changes: Changes): void => {
     const index = `INSERT INTO mesh_state VALUES (?1, ?2, ?3, ?4)
-      ON CONFLICT DO UPDATE SET state = ?2, since = iif(state = ?2, since, ?3), expires_at = ?4`;
-    for (const { path, state, sinceMs, expiresAtMs } of changes.states.values())
-      run(index, path, state, sinceMs, expiresAtMs);
+      ON CONFLICT DO UPDATE SET state = ?2, since = iif(state = ?2 AND NOT ?5, since, ?3), expires_at = ?4`;
+    const addOlder = 'INSERT OR REPLACE INTO mesh_older_state VALUES (?, ?, ?)';
+    for (const { path, state, sinceMs, older, expiresAtMs, isExact } of changes.states.values()) {
+      run(index, path, state, sinceMs, expiresAtMs, Number(isExact ?? false));
+      if (older) run(addOlder, path, sinceMs, JSON.stringify(older));
+    }
     if (changes.indexed.length > 0)
       run(
         'INSERT OR REPLACE INTO mesh_indexed SELECT value, ? FROM json_each(?)',
@@ -244,6 +256,11 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
       : [])
       if (attempts === 0) run('DELETE FROM mesh_attempt WHERE path = ?', path);
       else run('INSERT OR REPLACE INTO mesh_attempt VALUES (?, ?, ?)', path, slot, attempts);
+    const fail =
+      'INSERT INTO mesh_failure VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE SET reason = ?3';
+    for (const { path, slot, reason } of changes.failures.values())
+      if (reason === null) run('DELETE FROM mesh_failure WHERE path = ?', path);
+      else run(fail, path, slot, reason, clock.now());
     for (const { path, crash } of changes.crashes.values()) {
       run('INSERT OR REPLACE INTO mesh_id VALUES (?, ?, 0, 0, ?)', path, CRASH_ID, clock.now());
       run(
@@ -471,6 +488,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         const slots = JSON.stringify(taken.map(({ slot }) => slot));
         assign(node, `slot IN ${LIST}`, slots);
         lift(`slot IN ${LIST} AND code NOT IN ${LASTING_SUSPENSIONS}`, slots);
+        run(`DELETE FROM mesh_failure WHERE slot IN ${LIST}`, slots);
         assign(RELEASED, `slot IN ${LIST} AND owner = ?`, JSON.stringify(give), node);
       }),
 
@@ -595,22 +613,31 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         throw error;
       }),
 
-    cleanUp: (nowMs, rules = []) =>
+    cleanUp: (nowMs, rules = [], own = []) =>
       atomic(() => {
         const sweep = (table: string, where: string, ...values: SQLInputValue[]): number => {
+          const some = `SELECT rowid FROM ${table} AS t WHERE ${where} LIMIT ${CLEANED_MAX}`;
+          return run(`DELETE FROM ${table} WHERE rowid IN (${some})`, ...values);
+        };
+        const retention = retentionJson([...own, ...storedRetention(db)]);
+        const expire = (table: ExpiringTable): number => {
           const key = table === 'mesh_state' ? 'path' : 'rowid';
-          const some = `SELECT ${key} FROM ${table} AS t WHERE ${where} LIMIT ${CLEANED_MAX}`;
-          return run(`DELETE FROM ${table} WHERE ${key} IN (${some})`, ...values);
+          const isDue = `${key} IN (SELECT ${key} FROM ${table} WHERE expires_at <= ?2 LIMIT ${CLEANED_MAX})`;
+          const promised = promisedSql(table, RETENTION);
+          const keep = `UPDATE ${table} AS t SET expires_at = ${promised} WHERE ${isDue} AND ${promised} > ?2`;
+          const remove = `DELETE FROM ${table} AS t WHERE ${isDue} AND ${promised} <= ?2`;
+          return Math.min(run(keep, retention, nowMs) + run(remove, retention, nowMs), CLEANED_MAX);
         };
         const counts = [
           sweep(
             'mesh_quarantine',
-            'path IN (SELECT path FROM mesh_actor WHERE expires_at <= ?)',
+            `path IN (SELECT path FROM mesh_actor WHERE expires_at <= ?2) AND ${promisedSql('mesh_actor', RETENTION)} <= ?2`,
+            retention,
             nowMs,
           ),
-          sweep('mesh_actor', 'expires_at <= ?', nowMs),
-          sweep('mesh_state', 'expires_at <= ?', nowMs),
-          hasLog ? sweep('mesh_event', 'expires_at <= ?', nowMs) : 0,
+          expire('mesh_actor'),
+          expire('mesh_state'),
+          hasLog ? expire('mesh_event') : 0,
           sweep('mesh_command', 'result IS NOT NULL AND at < ?', nowMs - REPLY_RETENTION_MS),
           sweep('mesh_id', 'at < ?', nowMs - ID_RETENTION_MS),
           sweep('mesh_sender', 'at < ?', nowMs - ID_RETENTION_MS),

@@ -49,6 +49,7 @@ function Sections() {
       <States {...view} />
       {view.listed && <Listed {...view.listed} />}
       {ui.value.clusterPanels?.(view)}
+      <Failing {...view} />
       {view.held.count > 0 && <Suspended {...view} />}
       {view.waitingSuspects.count > 0 && <Suspects {...view} />}
       <Actors {...view} />
@@ -135,24 +136,45 @@ const Suspects = ({ waitingSuspects: { count, paths } }: Known) => (
   </Panel>
 );
 
+/** Leaves out the actors that the list of suspended ones shows. */
+function Failing({ failing, held }: Known) {
+  const rows = failing?.newest.filter(({ path }) => !held.newest.some((one) => one.path === path));
+  if (!failing || !rows?.length) return null;
+  const tally = <span class="soft tally">{counted(failing.count, 'actor')}</span>;
+  return (
+    <Panel name="Failing actors" class="wide" aside={tally}>
+      <Reasons rows={rows} since="failing for" />
+    </Panel>
+  );
+}
+
+interface ReasonsProps {
+  readonly rows: NonNullable<Known['failing']>['newest'];
+  readonly since: string;
+}
+
+const Reasons = ({ rows, since }: ReasonsProps) => (
+  <div class="scrolled">
+    <Table columns={['actor', 'reason', since, 'details']}>
+      {rows.map(({ path, reason, ageMs }) => (
+        <tr key={path}>
+          <Path path={path} />
+          <td class="hot breaks">{reason}</td>
+          <td>{duration(ageMs)}</td>
+          <Manage path={path} />
+        </tr>
+      ))}
+    </Table>
+  </div>
+);
+
 const Suspended = ({ held: { count, newest }, states }: Known) => (
   <Panel
     name="Suspended actors"
     class="wide"
     aside={<span class="soft tally">{counted(count, 'actor')}</span>}
   >
-    <div class="scrolled">
-      <Table columns={['actor', 'reason', 'suspended for', 'details']}>
-        {newest.map(({ path, reason, ageMs }) => (
-          <tr key={path}>
-            <Path path={path} />
-            <td class="hot breaks">{reason}</td>
-            <td>{duration(ageMs)}</td>
-            <Manage path={path} />
-          </tr>
-        ))}
-      </Table>
-    </div>
+    <Reasons rows={newest} since="suspended for" />
     <p class="fine commands">
       {[
         ...new Set(

@@ -1,0 +1,165 @@
+/**
+ * When a keyed actor entered each of its active states. A step notes the states that it enters, so a
+ * state that was left and entered again within one commit is new. The record stores the times, and
+ * the state index repeats them.
+ */
+import type { AnyActorLogic, AnyMachineSnapshot } from 'xstate';
+import type { Clock } from '../../../machines/kernel/clock.ts';
+import type { Cell } from '../../delivery/cell.ts';
+import type { DurableRecord, StateTimes } from '../../durable/record.ts';
+import { familyOf, withAncestors } from '../../durable/releases/chart.ts';
+import { nodeAtStoredPath } from '../../durable/releases/renamed.ts';
+import { LEVEL, stateLabel, storedLabel } from '../../durable/state-label.ts';
+import type { StateTimer } from '../../durable/step-log.ts';
+import type { Undo } from '../../durable/undo.ts';
+import { enteredNodes, type Taken } from '../../xstate/entered-states.ts';
+import { snapshotOf } from '../../xstate/internals.ts';
+import { internals, isMachine } from '../../xstate/shape.ts';
+
+/** A change of state, with the names of the states that it entered. */
+type Change = readonly [atMs: number, entered: readonly string[]];
+
+/** A state's name has one separator for each machine above its own: `open.paid`, or ` > waiting`. */
+const nameOf = (level: number, state: string): string => LEVEL.repeat(level) + state;
+
+/** Returns the names of the states in a label or a query. */
+export const namesIn = (label: string, expand = (state: string) => [state]): string[] => [
+  ...new Set(
+    label.split(LEVEL).flatMap((states, level) =>
+      states
+        .split(',')
+        .flatMap(expand)
+        .map((state) => nameOf(level, state)),
+    ),
+  ),
+];
+
+const timeOf = ({ sinceMs, older }: Omit<StateTimes, 'state'>, name: string): number =>
+  Math.min(sinceMs, (older && Object.hasOwn(older, name) ? older[name] : undefined) ?? Infinity);
+
+/** When the actor entered the last of the states that `query` names. Without a query, that is any state. */
+export const enteredAtMs = (times: Omit<StateTimes, 'state'>, query: string | undefined): number =>
+  query === undefined
+    ? times.sinceMs
+    : Math.max(...namesIn(query).map((name) => timeOf(times, name)));
+
+/** Returns the times after these changes, which have led to the label `state`. */
+export function timesAfter(old: StateTimes, changes: readonly Change[], state: string): StateTimes {
+  const [sinceMs] = changes.at(-1) as Change;
+  const times = new Map(namesIn(old.state, withAncestors).map((name) => [name, timeOf(old, name)]));
+  for (const [atMs, entered] of changes) for (const name of entered) times.set(name, atMs);
+
+  const older = namesIn(state, withAncestors)
+    .map((name) => [name, times.get(name) ?? sinceMs] as const)
+    .filter(([, atMs]) => atMs < sinceMs);
+  // An empty table replaces the earlier one in the index.
+  return older.length > 0 || old.older
+    ? { state, sinceMs, older: Object.fromEntries(older) }
+    : { state, sinceMs };
+}
+
+/** Gives the times the label that the actor has in this release. A renamed state keeps its age. */
+export function relabelledTimes(logic: AnyActorLogic, old: StateTimes, state: string): StateTimes {
+  if (old.state === state) return old;
+  if (!old.older || !isMachine(logic)) return { state, sinceMs: old.sinceMs };
+
+  const renamed = Object.entries(old.older).flatMap(([name, atMs]) => {
+    const levels = name.split(LEVEL);
+    const machines = levels.length === 1 ? [logic] : familyOf(logic);
+    return machines
+      .flatMap((machine) => nodeAtStoredPath(machine, levels.at(-1) as string) ?? [])
+      .map(({ path }) => [nameOf(levels.length - 1, path.join('.')), atMs] as const);
+  });
+  return { state, sinceMs: old.sinceMs, older: Object.fromEntries(renamed) };
+}
+
+/** Returns undefined if an earlier release has written or repaired the record. It may be corrupt. */
+export function timesIn({ stateTimes, snapshot }: Partial<DurableRecord>): StateTimes | undefined {
+  const isValid = Number.isFinite(stateTimes?.sinceMs);
+  return isValid && stateTimes?.state === storedLabel(stateLabel(snapshot))
+    ? stateTimes
+    : undefined;
+}
+
+export const isSameTimes = (a: StateTimes | undefined, b: StateTimes): boolean =>
+  a === b ||
+  (a?.state === b.state &&
+    a.sinceMs === b.sinceMs &&
+    JSON.stringify(a.older) === JSON.stringify(b.older));
+
+/** Follows the steps of one actor and its child machines. */
+export class StepTimes implements StateTimer {
+  readonly #clock: Clock;
+  readonly #logic: AnyActorLogic;
+  readonly #undo: Undo;
+  readonly #indexed: () => StateTimes | undefined;
+  #times: StateTimes | undefined;
+  /** The changes that `#times` lacks. */
+  #changes: Change[] = [];
+
+  /** `indexed` returns the actor's entry in the state index, if its record has no times. */
+  constructor(
+    clock: Clock,
+    logic: AnyActorLogic,
+    undo: Undo,
+    indexed: () => StateTimes | undefined,
+  ) {
+    this.#clock = clock;
+    this.#logic = logic;
+    this.#undo = undo;
+    this.#indexed = indexed;
+  }
+
+  begin(records?: Readonly<Record<'stored' | 'fitted', DurableRecord>>): void {
+    this.#changes = [];
+    this.#times = undefined;
+    if (!records) return;
+
+    const { stored, fitted } = records;
+    const state = storedLabel(stateLabel(fitted.snapshot));
+    // The index may already have the label of this release, or be outdated.
+    const indexed = this.#indexed();
+    const isCurrent =
+      indexed && [state, storedLabel(stateLabel(stored.snapshot))].includes(indexed.state);
+    const times = timesIn(stored) ?? (isCurrent ? indexed : { state, sinceMs: stored.savedAtMs });
+    this.#times = relabelledTimes(this.#logic, times, state);
+  }
+
+  stepped(cell: Cell, snapshot: AnyMachineSnapshot, transitions: readonly Taken[]): void {
+    if (transitions.some(({ target }) => target?.length)) this.#add(cell, snapshot, transitions);
+  }
+
+  childStarted(cell: Cell): void {
+    if (isMachine(internals(cell.actor).logic))
+      this.#add(cell, snapshotOf(cell.actor) as AnyMachineSnapshot);
+  }
+
+  childStopped(cell: Cell): void {
+    if (isMachine(internals(cell.actor).logic)) this.#push([]);
+  }
+
+  #add(cell: Cell, snapshot: AnyMachineSnapshot, transitions?: readonly Taken[]): void {
+    let level = 0;
+    for (let above = cell.parent; above; above = above.parent) level++;
+    const nodes = enteredNodes(snapshot, transitions);
+    if (nodes.length > 0) this.#push(nodes.map(({ path }) => nameOf(level, path.join('.'))));
+  }
+
+  #push(entered: readonly string[]): void {
+    const changes = this.#changes;
+    changes.push([this.#clock.now(), entered]);
+    this.#undo.add(() => changes.pop());
+  }
+
+  timesOf(snapshot: unknown, nowMs: number): StateTimes {
+    const state = storedLabel(stateLabel(snapshot));
+    const old = this.#times;
+    // Logic that is not a machine has no transitions, and neither has a child that fails.
+    if (old && old.state !== state && this.#changes.length === 0) this.#changes.push([nowMs, []]);
+    if (old && this.#changes.length === 0) return old;
+
+    this.#times = old ? timesAfter(old, this.#changes, state) : { state, sinceMs: nowMs };
+    this.#changes = [];
+    return this.#times;
+  }
+}

@@ -1,0 +1,44 @@
+/** Finds the states that a microstep has entered, by the rules of SCXML. XState does not report them. */
+import type { AnyMachineSnapshot } from 'xstate';
+import { isBelow, type StateNode } from '../durable/releases/chart.ts';
+
+export interface Taken {
+  readonly source: StateNode;
+  readonly target: readonly StateNode[] | undefined;
+  readonly reenter: boolean;
+}
+
+/** A transition exits and enters only states below its domain. Undefined is above the root. */
+function domainOf({ source, target = [], reenter }: Taken): StateNode | undefined {
+  if (!reenter && target.every((node) => node === source || isBelow(node, source))) return source;
+  let domain = source.parent;
+  while (domain && !target.every((node) => isBelow(node, domain))) domain = domain.parent;
+  return domain ?? (reenter ? undefined : source.machine.root);
+}
+
+const contains = (domain: StateNode | undefined, node: StateNode | undefined): boolean =>
+  domain === undefined || (node !== undefined && isBelow(node, domain));
+
+/** XState reports the transitions before it drops those that would exit the same states. */
+function domainsOf(transitions: readonly Taken[]): (StateNode | undefined)[] {
+  let kept: (readonly [source: StateNode, domain: StateNode | undefined])[] = [];
+  for (const transition of transitions) {
+    const domain = domainOf(transition);
+    const exitsNothing = domain !== undefined && Object.keys(domain.states).length === 0;
+    if (!transition.target?.length || exitsNothing) continue;
+
+    const rivals = kept.filter(
+      ([, other]) => other === domain || contains(other, domain) || contains(domain, other),
+    );
+    if (rivals.every(([source]) => isBelow(transition.source, source)))
+      kept = [...kept.filter((one) => !rivals.includes(one)), [transition.source, domain]];
+  }
+  return kept.map(([, domain]) => domain);
+}
+
+/** `snapshot` is the result of the microstep. Without transitions, it is the machine's start. */
+export function enteredNodes(snapshot: AnyMachineSnapshot, transitions?: readonly Taken[]) {
+  const domains = transitions ? domainsOf(transitions) : [undefined];
+  const { _nodes: active = [] } = snapshot;
+  return active.filter((node) => domains.some((domain) => contains(domain, node)));
+}
