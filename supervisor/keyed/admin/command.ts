@@ -28,7 +28,13 @@ export type Command =
       /** For a group, the time by which the actor must have entered its state. See `skipTooRecent`. */
       readonly untilMs?: number | undefined;
     }
-  | { readonly type: 'repair'; readonly rev: number; readonly snapshot: object };
+  | {
+      readonly type: 'repair';
+      readonly rev: number;
+      readonly snapshot: object;
+      /** The record from a backup, for an actor that is not stored. */
+      readonly record?: string | undefined;
+    };
 
 /** The result of a command. Any other result is a `CodedError` as JSON. */
 export const APPLIED = 'applied';
@@ -65,6 +71,8 @@ export function decide(
           : 'MESH_ERR_CLUSTER_REV_STALE';
       const refusal = clusterError(code, `Cannot repair ${path}: ${reason}.`, {
         details: { path },
+        ...(command.record &&
+          subject.rev > 0 && { hint: 'To replace the actor, run `cluster delete` first.' }),
       });
       return { result: JSON.stringify(refusal) };
     }
@@ -102,16 +110,17 @@ function salvaged({ tag }: Kind, text: string | null, replacement: object): stri
 function repaired(
   kind: Kind,
   { path, record: saved, rev, isDamaged }: Subject,
-  { rev: expected, snapshot }: Command & { type: 'repair' },
+  { rev: expected, snapshot, record: backup }: Command & { type: 'repair' },
   nowMs: number,
 ): string {
+  if (backup && rev > 0) throw new Error('it exists, and a backup only replaces a deleted actor');
   if (rev !== expected) throw new Error(`its current revision is ${rev}, not ${expected}`);
   const gaps = describeGaps(snapshot);
   if (gaps) throw new Error(`the marker of a lost part must be replaced or removed at ${gaps}`);
-  const ambiguity = ambiguityIn(snapshot, saved ?? null);
+  const ambiguity = ambiguityIn(snapshot, backup ?? saved ?? null);
   if (ambiguity) throw new Error(ambiguity);
 
-  const text = isDamaged ? salvaged(kind, saved ?? null, snapshot) : saved;
+  const text = isDamaged ? salvaged(kind, saved ?? null, snapshot) : (backup ?? saved);
   if (!text) throw new Error('it has no saved snapshot');
   const stored = readRecord(path, text, kind.tag);
   if (stored instanceof CodedError) throw new Error(stored.message);

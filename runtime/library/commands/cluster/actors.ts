@@ -20,6 +20,7 @@ import { asCoded, commandError } from '../errors.ts';
 import { count as countOption, milliseconds, text } from '../option-values.ts';
 import { age, counted, duration } from '../output/format.ts';
 import { table } from '../output/table.ts';
+import { repairFromBackup } from './from-backup.ts';
 import { locationOf, withCluster } from './open-journal.ts';
 import { warnOfUnknownState } from './unknown-state.ts';
 import { explainActor, formatEvent, formatExplanation } from './why.ts';
@@ -341,9 +342,10 @@ export const repair: Run = async (invocation) => {
   const { path = '', file = '' } = invocation.args;
   prepareToActAsOwner(locationOf(invocation));
 
+  const fromBackup = await repairFromBackup(invocation);
   let edited: Repair & { readonly path?: string };
   try {
-    edited = { ...(readTypedJson(file) as Repair) };
+    edited = fromBackup ?? { ...(readTypedJson(file) as Repair) };
     if ((edited.path ?? path) !== path) throw new Error(`it is the snapshot of ${edited.path}`);
   } catch (cause) {
     if (cause instanceof CodedError) throw cause;
@@ -360,7 +362,12 @@ export const repair: Run = async (invocation) => {
   await withActor(
     invocation,
     async (cluster) =>
-      report(invocation, await cluster.repair(path, { rev, snapshot }), 'Repaired', 'actor'),
+      report(
+        invocation,
+        await cluster.repair(path, fromBackup ?? { rev, snapshot }),
+        'Repaired',
+        'actor',
+      ),
     'write',
   );
 };

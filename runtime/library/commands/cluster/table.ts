@@ -131,7 +131,14 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'cluster repair',
     summary: "replace a keyed actor's snapshot with an edited copy",
-    args: [ACTOR, { name: '<file>', summary: 'edited output of `mesh cluster show`' }, JOURNAL],
+    args: [
+      ACTOR,
+      {
+        name: '<file>',
+        summary: 'edited output of `mesh cluster show`, or a backup that has the deleted actor',
+      },
+      JOURNAL,
+    ],
     options: [SCHEMA],
     examples: ['mesh cluster repair shop/order/42 order.json'],
     load: async () => (await actors()).repair,

@@ -40,7 +40,7 @@ function openError(path: string, why: string): Error {
 }
 
 /** Returns a descriptor. `openJournal` would create a missing file, and call any other file corrupt. */
-function openChecked(path: string, shownPath: string, opened: Cleanup): number {
+export function openChecked(path: string, shownPath: string, opened: Cleanup): number {
   let fd;
   try {
     fd = opened.adopt(fs.openSync(path, fs.constants.O_NONBLOCK), fs.closeSync);
@@ -57,8 +57,19 @@ function openChecked(path: string, shownPath: string, opened: Cleanup): number {
   return fd;
 }
 
+export function isSqliteFile(path: string): boolean {
+  using opened = new Cleanup();
+  try {
+    // Opening a named pipe would disturb its writer.
+    return fs.statSync(path).isFile() && openChecked(path, path, opened) >= 0;
+  } catch {
+    // The caller reports a file that it cannot read.
+    return false;
+  }
+}
+
 /** An exclusive, read-only connection fails before it creates a file, unless it finds a lock first. */
-function isLocked(path: string): boolean {
+export function isLocked(path: string): boolean {
   try {
     using database = new DatabaseSync(path, { readOnly: true, timeout: LOCK_TIMEOUT_MS });
     database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA schema_version');
