@@ -63,6 +63,7 @@ const LOCK_TIMEOUT_MS = 250;
 /** The number of attempts to enable the write-ahead log while another process is doing the same. */
 const WAL_TRIES = 50;
 const WAL_PAUSE_MS = 20;
+const CHECKPOINT_PAGES = 10_000;
 const WAL_BYTES_KEPT_MAX = 64 * 1024 * 1024;
 /** SQLite's default. */
 const PAGE_BYTES = 4096;
@@ -79,6 +80,7 @@ export class Database {
   readonly #options: DatabaseOptions;
   readonly #statements = new Map<string, StatementSync>();
   #connection!: DatabaseSync;
+  #checkpointTimer: NodeJS.Timeout | undefined;
 
   /** A rejected file is left unchanged. */
   constructor(options: DatabaseOptions) {
@@ -163,8 +165,18 @@ export class Database {
       this.exec(`PRAGMA incremental_vacuum(${SHRINK_PAGES_MAX})`);
   }
 
+  /** Lets the write-ahead log of an exclusive database grow for this long, so that it can be copied. */
+  deferCheckpoints(forMs: number): void {
+    const setPages = (pages: number) =>
+      this.use(() => this.pragma(`wal_autocheckpoint = ${pages}`));
+    setPages(0);
+    clearTimeout(this.#checkpointTimer);
+    this.#checkpointTimer = setTimeout(setPages, forMs, CHECKPOINT_PAGES).unref();
+  }
+
   /** Idempotent. */
   close(): void {
+    clearTimeout(this.#checkpointTimer);
     this.#statements.clear();
     if (this.isOpen) this.use(() => this.#connection.close());
   }
@@ -201,7 +213,7 @@ export class Database {
       this.exec('PRAGMA synchronous = FULL');
       if (!shared)
         this.exec(
-          `PRAGMA wal_autocheckpoint = 10000; PRAGMA journal_size_limit = ${WAL_BYTES_KEPT_MAX}`,
+          `PRAGMA wal_autocheckpoint = ${CHECKPOINT_PAGES}; PRAGMA journal_size_limit = ${WAL_BYTES_KEPT_MAX}`,
         );
       if (bytesMax !== undefined)
         this.exec(`PRAGMA max_page_count = ${Math.ceil(bytesMax / PAGE_BYTES)}`);

@@ -416,6 +416,7 @@ const keyed: Session = {
     'journal discard local.sqlite shop/a',
     async (session) => session.has('journal retry') && serveOrders(session, 'local.sqlite'),
     'journal retry local.sqlite shop/a',
+    'journal backup local.sqlite backup.sqlite',
     orders('store', 'shop.sqlite'),
     'cluster ls shop.sqlite',
     'cluster ls shop.sqlite --find a',

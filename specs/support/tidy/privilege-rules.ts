@@ -11,6 +11,7 @@ const LIBRARY = "runs in the user's own program";
 
 /** The files that may open a SQLite database by its path, and why no app controls that path. */
 const OPENS_DATABASES: Readonly<Record<string, string>> = {
+  'library/commands/journal/backup.ts': 'opens only its own copy, under actAsOwner',
   'library/commands/journal/journal-file.ts': 'acts as the owner',
   'workload/data/copy.worker.ts': "runs as the app's user",
   'system/sqlite/database.ts': 'is checked at its callers',

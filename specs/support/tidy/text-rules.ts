@@ -49,6 +49,7 @@ const OTHER_READS: Readonly<Record<string, Readonly<Record<string, number>>>> = 
     'coordinator/coordinator-identity.ts': 1,
     'deploy/image-size.ts': 1,
     'deploy/image-source.ts': 1,
+    'library/commands/journal/backup.ts': 1,
     'deploy/layer-cache.ts': 1,
     'deploy/volume-import.ts': 1,
     'library/inspector/server/app.ts': 1,

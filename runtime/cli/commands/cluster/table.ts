@@ -13,7 +13,7 @@ const APP_EXAMPLES: Readonly<Record<string, (examples: readonly string[]) => str
   'cluster import': (examples) => [...examples, 'mesh cluster import shop.sqlite --app shop'],
 };
 
-const WITHOUT_APP = new Set(['journal ls', 'journal restore']);
+const WITHOUT_APP = new Set(['journal ls', 'journal restore', 'journal backup']);
 
 function withApp(spec: CommandSpec): CommandSpec {
   const examples = APP_EXAMPLES[spec.name]?.(spec.examples ?? []);

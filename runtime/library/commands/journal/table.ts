@@ -1,4 +1,4 @@
-/** The commands for non-keyed durable actors. */
+/** The commands for SQLite journals and their non-keyed actors. */
 import type { CommandSpec } from '../command.ts';
 
 const STORED_ACTOR = [
@@ -51,5 +51,15 @@ export const JOURNAL_COMMANDS: readonly CommandSpec[] = [
     ],
     examples: ['mesh journal restore shop.sqlite shop/order-17'],
     load: async () => (await import('./journal.ts')).restore,
+  },
+  {
+    name: 'journal backup',
+    summary: 'write a consistent copy of a running or stopped SQLite journal',
+    args: [
+      { name: '<file>', summary: 'journal file' },
+      { name: '<copy>', summary: 'file to create; it must not exist' },
+    ],
+    examples: ['mesh journal backup shop.sqlite backup.sqlite'],
+    load: async () => (await import('./backup.ts')).backup,
   },
 ];

@@ -46,7 +46,7 @@ export type JournalOperations = ReturnType<typeof journalOperations>;
 const CHANNEL: Channel<JournalOperations> = {
   command: 'mesh journal',
   suffix: '-request-durable',
-  methods: ['show', 'retry', 'repair', 'discard'],
+  methods: ['show', 'retry', 'repair', 'discard', 'deferCheckpoints'],
   hint: 'Check that the program is responsive and uses this release of the library, or stop the program.',
 };
 
@@ -171,6 +171,9 @@ export function journalOperations(journal: Journal, clock: Clock, trees: Trees =
         replaceEntries(journal, [name, childNotePath(name)], [], 'discarded', clock.now());
       return change(path, discard, { isDiscard: true });
     },
+
+    /** For `journal backup`, which renews it. It expires, so a killed command leaves nothing behind. */
+    deferCheckpoints: async (forMs: number) => databaseOf(journal)?.deferCheckpoints(forMs),
   };
 }
 
