@@ -171,18 +171,72 @@ export class Acknowledgements {
 
 const keyOf = ({ path, id }: AwaitedEvent): string => `${path}//${id}`;
 
+const NOT_RUNNING = 'Check its status with `whichChildren`, and send the event again once it runs.';
+
+/** A `details.reason` that is missing here already reads as a sentence. */
+const CAUSES: Readonly<Record<string, string>> = {
+  not_found: 'no actor has this path',
+  supervisor: 'this is the path of a supervisor, which accepts no events',
+  no_such_child: 'the actor has no running child machine with this id',
+  not_running: 'the actor is not running',
+  stopping: 'the actor is stopping',
+  unhandled: 'the actor exited before it handled the event',
+  dropped: "the actor's `mailbox` option dropped it",
+  ended: 'the tree or the actor has stopped',
+  finished: 'the actor has finished',
+  deleted: 'the actor was deleted while the event waited',
+  dead_letter: 'it became a dead letter',
+  set_aside: 'the actor is suspended',
+  mailbox_full: "the actor's mailbox is full",
+  too_many: 'too many events are waiting to be committed',
+  not_durable: 'the actor is not durable',
+  in_thread: 'the actor runs in a thread, so it is not durable',
+  no_journal: 'the tree has no journal',
+};
+
+const HINTS: Readonly<Record<string, string>> = {
+  not_found:
+    "Use the full path from the root's id, as in ROOT/CHILD or ROOT/SUPERVISOR/KEY. `tree.describe()` lists the paths.",
+  supervisor: "Add a child's id to the path, or a key for a keyed supervisor, as in shop/order/42.",
+  no_such_child:
+    'Check the ids after `//` and the state of the actor. A key cannot contain a slash.',
+  not_running: NOT_RUNNING,
+  stopping: NOT_RUNNING,
+  unhandled: NOT_RUNNING,
+  dropped: 'Send the event again, or change `mailbox` in the child spec.',
+  ended:
+    'Await your events before you call `tree.stop()`, or send the event again after the restart.',
+  finished: 'Use a new key, or delete the actor with `cluster delete` to start it from scratch.',
+  deleted: 'Send the event with a new `id` to start a new actor.',
+  dead_letter: 'Fix the cause that `cluster dead-letters` shows, and run `cluster replay`.',
+  set_aside: 'See the cause with `journal show`, and run `journal retry` or `journal repair`.',
+  mailbox_full: 'Send the event again later, or raise `mailbox.capacity` in the child spec.',
+  too_many: 'Await earlier events, and then send this event again.',
+  not_durable: "Set `resume: 'snapshot'` in its child spec, or use `send`.",
+  in_thread: "Remove `placement: 'thread'` from its child spec, or use `send`.",
+  no_journal: 'Pass `journal` to `startTree`, or use `send`.',
+  id_is_not_a_string: 'Pass a string as `id`.',
+  id_is_reserved: 'Use another `id`, such as a UUID.',
+  until_is_not_stored_or_applied: "Set `until` to 'stored' or 'applied'.",
+  client_cannot_wait_until_applied: 'Remove `until` or `client`.',
+  client_needs_a_keyed_actor_in_postgres: 'Check the path and the journal, or remove `client`.',
+  client_is_not_a_pg_client: 'Pass an object whose `query(text, values)` resolves to `{ rows }`.',
+};
+
 /** The error for an event that could not be stored. */
-export const eventRefused = (
+export function eventRefused(
   path: string,
   reason: string,
-  hint?: string,
+  hint = HINTS[reason],
   why?: string,
-): CodedError =>
-  journalError(
+): CodedError {
+  const cause = CAUSES[reason] ?? reason.replaceAll('_', ' ');
+  return journalError(
     'MESH_ERR_JOURNAL_EVENT_REFUSED',
-    `An event for ${path} was not applied: ${reason.replaceAll('_', ' ')}.${why ? ` ${why}` : ''}`,
-    { details: { path, reason }, ...(hint === undefined ? {} : { hint }) },
+    `An event for ${path} was not applied: ${cause}.${why ? ` ${why}` : ''}`,
+    { details: { path, reason }, ...(hint && { hint }) },
   );
+}
 
 export const timedOut = (path: string): CodedError =>
   journalError(
