@@ -1,5 +1,6 @@
 import { hasKeyed } from '../../supervisor/child-spec.ts';
 import { checkedTree } from '../../supervisor/create-tree.ts';
+import { mustBeAwaited } from '../../supervisor/errors.ts';
 import type {
   CheckedSpec,
   Journal,
@@ -60,19 +61,26 @@ export interface Inspected {
  * tree.send('house/door', { type: 'open' });
  * await tree.stop();
  */
-export async function startTree<const Spec extends TreeSpec>(
+export function startTree<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
   options: StartTreeOptions & { readonly inspect: true | InspectorOptions },
 ): Promise<TreeOf<Spec> & Inspected>;
-export async function startTree<const Spec extends TreeSpec>(
+export function startTree<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
   options: StartTreeOptions & { readonly inspect: boolean | InspectorOptions | undefined },
 ): Promise<TreeOf<Spec> & Partial<Inspected>>;
-export async function startTree<const Spec extends TreeSpec>(
+export function startTree<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
   options?: StartTreeOptions,
 ): Promise<TreeOf<Spec>>;
-export async function startTree<const Spec extends TreeSpec>(
+export function startTree<const Spec extends TreeSpec>(
+  spec: Spec & CheckedSpec<Spec>,
+  options?: StartTreeOptions,
+): Promise<TreeOf<Spec>> {
+  return mustBeAwaited(start<Spec>(spec, options));
+}
+
+async function start<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
   {
     inspect = false,

@@ -6,6 +6,7 @@ import { safeLogger } from '../../../supervisor/callbacks.ts';
 import { checkedRoot } from '../../../supervisor/check-spec.ts';
 import { hasKeyed } from '../../../supervisor/child-spec.ts';
 import { DurableTree } from '../../../supervisor/durable/durable-tree.ts';
+import { mustBeAwaited } from '../../../supervisor/errors.ts';
 import type { Defer, Tree, TreeSpec } from '../../../supervisor/index.ts';
 import { UnknownFields } from '../../../supervisor/unknown-fields.ts';
 import { systemClock } from '../../system/clock.system.ts';
@@ -63,7 +64,11 @@ const random = {
     ).join(''),
 };
 
-export async function startTree(spec: TreeSpec, given: StartTreeOptions = {}): Promise<Tree> {
+export function startTree(spec: TreeSpec, given: StartTreeOptions = {}): Promise<Tree> {
+  return mustBeAwaited(start(spec, given));
+}
+
+async function start(spec: TreeSpec, given: StartTreeOptions): Promise<Tree> {
   const { journal, inspect, tracing, logger: log = console, ...options } = given;
   const root = checkedRoot(spec);
   if (journal !== undefined) noJournal();

@@ -8,6 +8,7 @@ import type {
   TreeSpec,
   TypedTree,
 } from '../../../supervisor/index.ts';
+import { NOT_AWAITED } from '../../../supervisor/errors.ts';
 import { checkOptions } from '../../system/check-options.ts';
 import { treeParts } from '../storage/keyed/tree-parts.ts';
 import { liveError } from './errors.ts';
@@ -55,6 +56,8 @@ export function expose<
 export function expose(given: unknown, supervisor: string, typed: unknown): Live.Exposed {
   const tree = given as Tree;
   const options = typed as Options;
+  if (given instanceof Promise)
+    throw liveError('MESH_ERR_LIVE_SETUP', `Cannot expose ${supervisor}: ${NOT_AWAITED}.`);
   checkOptions('expose', options, OPTIONS, {
     logger: tree?.cluster && treeParts.get(tree.cluster)?.logger,
     refusal: (message) => liveError('MESH_ERR_LIVE_SETUP', message),

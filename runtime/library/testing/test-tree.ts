@@ -8,6 +8,7 @@ import type {
 import { fromCallback, fromPromise } from '../../../supervisor/xstate/five.ts';
 import { FEATURES, checkedTree } from '../../../supervisor/create-tree.ts';
 import { hasKeyed, type AnyChildSpec } from '../../../supervisor/child-spec.ts';
+import { mustBeAwaited } from '../../../supervisor/errors.ts';
 import { DurableTree } from '../../../supervisor/durable/durable-tree.ts';
 import type {
   CheckedSpec,
@@ -63,9 +64,16 @@ const isDurable = (spec: AnyChildSpec): boolean =>
  * await tree.crash('shop/cart');
  * await tree.advance(60_000);
  */
-export async function startTestTree<const Spec extends TreeSpec>(
+export function startTestTree<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
   options: Partial<Omit<TreeOptions, 'clock' | 'attribute'>> = {},
+): Promise<TestTree<Spec>> {
+  return mustBeAwaited(start<Spec>(spec, options));
+}
+
+async function start<const Spec extends TreeSpec>(
+  spec: Spec & CheckedSpec<Spec>,
+  options: Partial<Omit<TreeOptions, 'clock' | 'attribute'>>,
 ): Promise<TestTree<Spec>> {
   const clock = new VirtualClock();
   const reports: SupervisorReport[] = [];
