@@ -5,7 +5,7 @@ import type { ClusterStore } from '../../../supervisor/keyed/store.ts';
 export const ONLY_PROCESS = { name: 'local', leaseMs: Infinity, owns: true, replaces: true };
 
 /** These methods are synchronous, and the only process needs no notifications. */
-const NOTIFICATIONS = new Set(['listen', 'notify', 'unlisten']);
+const NOTIFICATIONS = new Set(['listen', 'isListening', 'notify', 'unlisten']);
 
 /** Passes every call of the store to `around`, which must make the call. */
 export function intercepted(
