@@ -4,7 +4,8 @@
  * In `keyed-3`, it is paused instead, and also has a history and a dead letter with an id.
  * In `keyed-4`, it has the items 1 and 2, a receipt for the id `a`, and a reply from in between for the id `b`.
  * In `keyed-parts`, it and the durable `shop/one` have `largeItem()`, in records of format 2.
- * `specs/deep/keyed/postgres.spec.ts` opens the dumps of the same. `keyed-refs` holds actors of `refs.mjs`.
+ * `specs/deep/keyed/postgres.spec.ts` opens the dumps of the same. `keyed-refs` holds actors of `refs.mjs`,
+ * and `keyed-4-nested` and `keyed-5` those of `nested.mjs`.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
@@ -13,8 +14,10 @@ import { startTestTree } from '../../runtime/library/testing/index.ts';
 import { openJournal } from '../../runtime/index.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { databaseOf } from '../../runtime/library/storage/journal/journal.sqlite.ts';
+import { openSqliteStore } from '../../runtime/library/storage/sqlite/store.sqlite.ts';
 import { add, itemsOf, largeItem, orderOf, shopOf } from '../support/keyed/shop.ts';
 import { scratch } from '../support/scratch.ts';
+import { dayOf, nestedShop } from './nested.mjs';
 import { LOOKALIKES, refsShop } from './refs.mjs';
 
 function openCopy(folder, fixture) {
@@ -36,6 +39,28 @@ it('restores keyed and unkeyed actors that are stored in parts, even without the
   for (const path of ['shop/order/42', 'shop/one'])
     expect((await tree.read(path)).context.items).toEqual([largeItem()]);
   expect(await itemsOf(tree, 'shop/order/42')).toEqual([largeItem()]);
+});
+
+it.each([
+  ['keyed-5', 0],
+  // Format 4 has only the time of the innermost state.
+  ['keyed-4-nested', 1],
+])('keeps the age of a parent state from %s when its substate changes', async (fixture, day) => {
+  using folder = scratch();
+  await using tree = await startTestTree(nestedShop, { journal: openCopy(folder, fixture) });
+  const sinceOf = async (state) => (await tree.cluster.list('shop/order', { state }))[0].sinceMs;
+  await tree.sendDurably('shop/order/1', { type: 'note' }, { until: 'applied' });
+  expect([await sinceOf('open'), await sinceOf('open.paid')]).toEqual([dayOf(day), dayOf(1)]);
+
+  await tree.sendDurably('shop/order/1', { type: 'pack' }, { until: 'applied' });
+  expect(await sinceOf('open')).toBe(dayOf(day));
+  expect(await sinceOf('open.packed')).toBeGreaterThan(dayOf(2));
+});
+
+it('lists the failing actors in a file of format 5 that no program runs', async () => {
+  using folder = scratch();
+  const store = openSqliteStore(systemClock, openCopy(folder, 'keyed-5'));
+  expect((await store.failing()).newest).toMatchObject([{ path: 'shop/order/2' }]);
 });
 
 it('returns the stored outcomes of keyed and unkeyed actors from a file of format 4', async () => {

@@ -1,6 +1,7 @@
 /** The page of a tree that only sends shows what another one does with its keyed actors. */
 import { describe, expect, it } from 'vitest';
 import { postgresJournal, startTree } from '../../runtime/index.ts';
+import { nestedShop } from '../compat/nested.mjs';
 import { HOUR, billing, fail } from '../support/billing.ts';
 import { openPage } from '../support/browser.ts';
 import { add, ordersOf, shopOf } from '../support/keyed/shop.ts';
@@ -31,6 +32,21 @@ describe("the inspector's view of a cluster", needs('chromium', 'postgres'), () 
     await page.getByRole('link', { name: 'shop/order/1', exact: true }).click();
     await page.getByText('last commit').waitFor();
     await shows(/charge attempt 2 in .*Last error: 503/);
+  });
+
+  it('names an actor that keeps crashing, with its error', async () => {
+    await using trees = new AsyncDisposableStack();
+    const tree = await startTree(nestedShop, { inspect: true, logger: () => {} });
+    trees.defer(() => tree.stop());
+    await using opened = await openPage(tree.inspector.url);
+    await opened.page.getByRole('link', { name: 'Cluster' }).click();
+
+    tree.send('shop/order/2', { type: 'print' });
+    const failing = opened.page.getByRole('region', { name: 'Failing actors' });
+    await failing.getByRole('row', { name: /shop\/order\/2.*out of paper/ }).waitFor();
+    await tree.cluster.pause('shop/order/2');
+    await failing.waitFor({ state: 'detached' });
+    expect(opened.errors).toEqual([]);
   });
 
   it('shows queued messages, processes and dead letters, and finds an actor by key', async () => {

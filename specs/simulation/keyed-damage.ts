@@ -86,6 +86,10 @@ export const DAMAGE = {
   survey: ({ pick, slot }) => `INSERT OR REPLACE INTO mesh_survey VALUES (${pick(slot, -1)}, '{')`,
   state: ({ pick, path }) =>
     `INSERT OR REPLACE INTO mesh_state VALUES ('${pick(path, '')}', '${pick('', '"\\')}', ${pick(-1, 1e300)}, NULL)`,
+  older: ({ pick }) =>
+    `INSERT OR REPLACE INTO mesh_older_state SELECT path, since, ${quoted(pick(...NONSENSE))} FROM mesh_state`,
+  failure: ({ pick, path, slot }) =>
+    `INSERT OR REPLACE INTO mesh_failure VALUES ('${pick(path, '')}', ${pick(slot, -1)}, '', 0)`,
   indexed: ({ pick, slot }) => `INSERT OR REPLACE INTO mesh_indexed VALUES (${pick(slot, -1)}, -1)`,
   command({ pick, path, slot }) {
     const [to, command] = pick(

@@ -9,6 +9,7 @@ import { runContainmentSeed } from './keyed-containment.ts';
 import { runPartsSeed } from './keyed-parts.ts';
 import { runRetentionSeed } from './keyed-retention.ts';
 import { ACTORS, keyedTraffic } from './keyed-traffic.ts';
+import { runOperatorSeed } from './operators/command.ts';
 
 const STEPS = 60;
 /** Leases after the last fault within which everything must be done. */
@@ -167,6 +168,8 @@ export async function runKeyedSeeds({ firstSeed, seeds, seconds }) {
     const { events, violations } = await runSeed(seed);
     if (seed % 3 === 0) violations.push(...(await runKeyedFamilySeed(seed)).violations);
     if (seed % 3 === 1) violations.push(...(await runPartsSeed(seed)).violations);
+    const { violation } = await runOperatorSeed(seed, 'sqlite');
+    if (violation) violations.push(violation.message);
     sum += events;
     if (violations.length === 0) continue;
     const again = `npm run sim -- --keyed --first-seed ${seed} --seeds 1`;

@@ -1,10 +1,10 @@
 /** How a durable actor reports its steps to an event log and a state timer. Only keyed actors have them. */
 import type { AnyMachineSnapshot, EventObject } from 'xstate';
 import type { Cell } from '../delivery/cell.ts';
-import type { Taken } from '../xstate/entered-states.ts';
 import type { Journal, JournalLetter, JournalWrite } from './journal.ts';
 import type { Split } from './parts.ts';
 import type { DurableRecord, StateTimes } from './record.ts';
+import type { StateNode } from './releases/chart.ts';
 import type { Splitter } from './splitter.ts';
 import type { Undo } from './undo.ts';
 
@@ -15,6 +15,13 @@ export interface StepLog {
   before(cell: Cell, source: Cell | 'timer' | undefined, event: EventObject): void;
   /** Returns the turn's entries. It has other work if it has requested an effect, entered a state or changed a timer. */
   after(messages: readonly JournalLetter[], hasOtherWork: boolean): string[];
+}
+
+/** A transition that XState has selected. */
+export interface Taken {
+  readonly source: StateNode;
+  readonly target: readonly StateNode[] | undefined;
+  readonly reenter: boolean;
 }
 
 export interface StateTimer {

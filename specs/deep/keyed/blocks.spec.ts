@@ -23,6 +23,8 @@ function fillSql(size) {
   const dueAt = 'sign(n % 10) * (1000 + n)';
   return `INSERT INTO mesh_actor SELECT path, 1024 + n % 1024, 1, ${dueAt}, ${FAR}, '{}' ${actors};
     INSERT INTO mesh_state SELECT path, 'open', n, ${FAR} ${actors};
+    INSERT INTO mesh_older_state SELECT path, n, '{"top":0}' ${actors};
+    INSERT INTO mesh_failure SELECT path, 1024, repeat('x', 300) ${actors} WHERE n % 10 = 1;
     INSERT INTO mesh_call SELECT path, 'charge', 1024, ${dueAt} ${actors};
     INSERT INTO mesh_field SELECT path, 'customer', n % ${size / 10} ${actors};
     INSERT INTO mesh_event (path, expires_at, entry) SELECT path, ${FAR}, '{}' ${actors};
@@ -44,7 +46,8 @@ const step = changesOf({
   deliveredReplies: ['a//@1//2'],
   dead: [{ path, event: '{}', reason: '' }],
   receipts: [{ path, id: '"old"', outcome: '{}' }],
-  states: byPath({ state: 'paid', sinceMs: 1, expiresAtMs: null }),
+  states: byPath({ state: 'paid', sinceMs: 1, older: { top: 0 }, expiresAtMs: null }),
+  failures: byPath({ reason: null }),
   calls: byPath({ name: 'charge', dueAtMs: null }),
   fields: byPath({ values: [{ name: 'customer', value: 'ann' }] }),
   crashes: byPath({ crash: '{}' }),
@@ -81,6 +84,7 @@ const CALLS = {
   cleanUp: [1, [{ ...DEAD_LETTER_LIMITS, supervisor: 'a', isRecipientGone: false }]],
   list: ['a', PAGE],
   'list by state': ['a', { ...PAGE, states: ['open'] }],
+  'list by the age of a parent': ['a', { ...PAGE, states: ['open'], names: ['top'], untilMs: 0 }],
   'list by suspension': ['a', { ...PAGE, isHeld: true }],
   'list by call': ['a', { ...PAGE, hasCalls: true }],
   'list by field': ['a', { ...PAGE, field: { name: 'customer', value: '7' } }],
@@ -103,7 +107,7 @@ const CALLS = {
 
 const EXEMPT = [
   // Operators ask for these counts and searches. Metrics cache the counts.
-  'overview counts suspendedCounts callQueue total find queued deadLetters replay',
+  'overview failing counts suspendedCounts callQueue total find queued deadLetters replay',
   // It retries the suspended actors when a process joins or leaves.
   'move',
   // It runs only during a backlog, and REQUEST_SEARCH limits the messages that it reads.

@@ -28,6 +28,7 @@ import {
 } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { importActors } from '../../../runtime/library/storage/postgres/import.postgres.ts';
 import { MIGRATIONS } from '../../../runtime/library/storage/postgres/schema.postgres.ts';
+import { dayOf, nestedShop } from '../../compat/nested.mjs';
 import { openPostgresStore } from '../../../runtime/library/storage/postgres/store.postgres.ts';
 import { storedRecords } from '../../../runtime/library/storage/keyed/stored-records.ts';
 import { clusterOperationsSuite } from '../../compliance/cluster-operations.suite.ts';
@@ -562,6 +563,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
   it('migrate tables of version 1, which `mesh cluster ls` reads as they are', async () => {
     await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
     const reader = await open({ creates: false });
+    expect((await reader.failing()).newest).toEqual([]);
     expect([(await reader.overview()).heldCount, await reader.find('', 1)]).toEqual([0, []]);
     await reader.close();
     await start();
@@ -571,6 +573,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       { version: 3, oldest: 1 },
       // A release on trial also migrates, so `oldest` cannot be raised without deferring that step.
       { version: 4, oldest: 1 },
+      { version: 5, oldest: 1 },
     ]);
     await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
   });
@@ -775,6 +778,28 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       expect(await apply()).toMatchObject({ isDuplicate: true, isHandled: true });
     });
 
+    it("keep working on 0.5.0's tables, and say what those lack", async () => {
+      const { app } = await grantVersionOne();
+      await (await open({ migrations: MIGRATIONS.slice(0, 4) })).close();
+      const warnings = [];
+      const tree = await startTree(nestedShop, {
+        journal: postgresJournal({ url: server.url.replace('mesh@', `${app}@`), schema }),
+        logger: ({ level, message }) => level === 'warn' && warnings.push(message),
+      });
+      trees.push(tree);
+      expect(warnings).toEqual([
+        expect.stringMatching(/keep crashing.*version 4.*owns the schema/),
+      ]);
+
+      await tree.sendDurably(ORDER, { type: 'pay' }, { until: 'applied', timeoutMs: HOUR });
+      const aged = { state: 'open', olderThanMs: 0 };
+      expect(await tree.cluster.count('shop/order', aged)).toMatchObject([{ actors: 1 }]);
+      expect(await tree.cluster.pause({ supervisor: 'shop/order', ...aged })).toMatchObject({
+        applied: 1,
+      });
+      expect(await tree.cluster.list('shop/order', { failing: true })).toEqual([]);
+    });
+
     it('do not join tables that 0.3.0 left without grants, until the owner has started once', async () => {
       const { app } = await grantVersionOne();
       for (const version of [2, 3, 4])
@@ -925,6 +950,16 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     const group = { supervisor: 'shop/order', state: 'open', isHeld: true };
     expect(await tree.cluster.resume(group, { timeoutMs: HOUR })).toMatchObject({ applied: 1 });
     expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
+  });
+
+  it('list the ages and failures in a dump of format 5', async () => {
+    await restoreDump('keyed-5');
+    const { cluster } = await start({ owns: false }, nestedShop);
+    const [first] = await cluster.list('shop/order', { state: 'open' });
+    expect(first).toMatchObject({ state: 'open.paid', sinceMs: dayOf(0) });
+    expect(await cluster.list('shop/order', { failing: true })).toMatchObject([
+      { path: 'shop/order/2', failure: expect.stringContaining('out of paper') },
+    ]);
   });
 
   it('return the stored outcomes from a dump of format 4', async () => {

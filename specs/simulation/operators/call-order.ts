@@ -42,7 +42,8 @@ async function play(dice: WeightedDice, world: World, trace: string[]): Promise<
   try {
     // The first call takes the only turn, so that all others wait.
     await world.until(ways.sendDurably('page/0'));
-    const [asked, others, calls] = [[], [], []];
+    const [asked, others] = [[], []];
+    const calls: Promise<unknown>[] = [];
     const count = dice.chance(0.2) ? MANY : dice.between(3, 12);
     for (let key = 1; key <= count; key++) {
       const way = dice.pick(Object.keys(ways));

@@ -34,10 +34,9 @@ export async function runOperatorSeeds({ firstSeed, seeds, seconds, modes, isTra
         print(`Seed ${seed} in ${database}, ${rule === 'error' ? stack : message}\n`);
     }
 
-  const counts = Map.groupBy(situations.sort(), String).entries();
-  print(
-    `Runs that reach each situation: ${[...counts.map(([name, all]) => `${name} ${all.length}`)].join(', ')}`,
-  );
+  const groups = Map.groupBy(situations.sort(), String);
+  const counts = Array.from(groups, ([name, all]) => `${name} ${all.length}`);
+  print(`Runs that reach each situation: ${counts.join(', ')}`);
   for (const [rule, all] of Map.groupBy(broken, ([name]) => name))
     print(`${rule}: ${all.length} (seeds ${all.map(([, seed]) => seed).join(', ')})`);
   if (broken.length === 0) print(`No rule was broken in ${runs} seeds.`);

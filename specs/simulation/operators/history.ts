@@ -19,7 +19,7 @@ const pathOf = (key: string): string => `${SUPERVISOR}/${key}`;
 const minuteOf = (ms: number): number => Math.floor(ms / MINUTE_MS);
 const textOf = (query: readonly string[][]): string => query.map(String).join(' > ');
 
-export class Violation extends Error {
+class Violation extends Error {
   readonly rule: string;
 
   constructor(rule: string, message: string) {

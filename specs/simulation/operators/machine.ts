@@ -26,7 +26,7 @@ export interface Node {
   child?: Node;
 }
 
-export const nodesIn = (node: Node): Node[] => [node, ...node.states.flatMap(nodesIn)];
+const nodesIn = (node: Node): Node[] => [node, ...node.states.flatMap(nodesIn)];
 
 function shape(dice: WeightedDice, path: string, depth: number): Node {
   const isLeaf = depth === 3 || (depth > 0 && dice.chance(0.35 + 0.2 * depth));

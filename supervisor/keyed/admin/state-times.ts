@@ -10,11 +10,11 @@ import type { DurableRecord, StateTimes } from '../../durable/record.ts';
 import { familyOf, withAncestors } from '../../durable/releases/chart.ts';
 import { nodeAtStoredPath } from '../../durable/releases/renamed.ts';
 import { LEVEL, stateLabel, storedLabel } from '../../durable/state-label.ts';
-import type { StateTimer } from '../../durable/step-log.ts';
+import type { StateTimer, Taken } from '../../durable/step-log.ts';
 import type { Undo } from '../../durable/undo.ts';
-import { enteredNodes, type Taken } from '../../xstate/entered-states.ts';
 import { snapshotOf } from '../../xstate/internals.ts';
 import { internals, isMachine } from '../../xstate/shape.ts';
+import { enteredNodes } from './entered-states.ts';
 
 /** A change of state, with the names of the states that it entered. */
 type Change = readonly [atMs: number, entered: readonly string[]];

@@ -139,6 +139,11 @@ export async function openPostgresStore(
       if (creates && owns) await assertPrivileges(connections.query, schema, tablesOf(migrations));
       return reached;
     });
+    if (creates && owns && version === 4 && migrations.length > version) {
+      const what = 'Listing the actors that keep crashing, or measuring the age of a parent state,';
+      const { message, hint } = tablesOutdated(what, schema, version);
+      logger({ level: 'warn', message: `${message} ${hint}` });
+    }
     return storeOn(connections, schema, version);
   } catch (error) {
     await connections.close();

@@ -1,6 +1,6 @@
 /** Operators see a sleeping actor in the state in which it would wake. */
 import { expect, it } from 'vitest';
-import { createMachine } from 'xstate';
+import { assign, createMachine, raise } from 'xstate';
 import { BATCH_MAX } from '../../../../supervisor/keyed/store.ts';
 import { LEASE_MS, clusterWorld } from '../../../support/keyed/world.ts';
 
@@ -83,6 +83,81 @@ it('a rename applies to counts, lists, searches and commands, and keeps records 
   });
   expect(await outcome(world, cluster.pause(BUILDING))).toMatchObject({ applied: 6 });
   expect(stored()).toEqual(before);
+});
+
+const nestedIn = (parent, meta?) =>
+  releaseOf({
+    initial: parent,
+    states: {
+      [parent]: { initial: 'a', states: { a: { on: { next: 'b' } }, b: { on: { next: 'a' } } } },
+    },
+    meta,
+  });
+
+it('a parent state keeps its age through a rename, a repair and a new index', async () => {
+  await using world = clusterWorld();
+  const first = await started(world, nestedIn('running'));
+  first.send(FIRST, { type: 'touch' });
+  await world.run(LEASE_MS);
+  const [{ sinceMs }] = await outcome(world, first.cluster.list(POOL));
+  first.send(FIRST, { type: 'next' });
+  await world.run(200);
+  await outcome(world, first.stop());
+
+  const release = nestedIn('building', { renamed: { states: { running: 'building' } } });
+  const { cluster } = await started(world, release);
+  const expectAge = async (state) =>
+    expect(await outcome(world, cluster.list(POOL, { state: 'building' }))).toMatchObject([
+      { state, sinceMs },
+    ]);
+  await expectAge('building.b');
+
+  const { rev, snapshot } = await outcome(world, cluster.get(FIRST));
+  await outcome(
+    world,
+    cluster.repair(FIRST, { rev, snapshot: { ...snapshot, value: { building: 'a' } } }),
+  );
+  await expectAge('building.a');
+  expect(await outcome(world, cluster.list(POOL, { olderThanMs: LEASE_MS }))).toEqual([]);
+
+  world.sql('DELETE FROM mesh_state; DELETE FROM mesh_indexed');
+  await started(world, release);
+  await expectAge('building.a');
+});
+
+it('a transition that loses a conflict, or a step that crashes, enters no state', async () => {
+  await using world = clusterWorld();
+  const crash = assign(() => {
+    throw new Error('out of paper');
+  });
+  const tree = await started(
+    world,
+    releaseOf({
+      initial: 'both',
+      states: {
+        both: {
+          type: 'parallel',
+          states: {
+            left: { initial: 'a', states: { a: { on: { next: 'b' } }, b: {} } },
+            right: {
+              on: {
+                next: '#build.both',
+                crash: { target: '#build.both', actions: raise({ type: 'fail' }) },
+              },
+            },
+          },
+        },
+      },
+      on: { fail: { actions: crash } },
+    }),
+  );
+  const times = [];
+  for (const types of [['touch'], ['next', 'crash', 'touch']]) {
+    for (const type of types) tree.send(FIRST, { type });
+    await world.run(LEASE_MS);
+    times.push(...(await outcome(world, tree.cluster.list(POOL, { state: 'both' }))));
+  }
+  expect(times[1]).toMatchObject({ state: 'both.left.b,both.right', sinceMs: times[0].sinceMs });
 });
 
 it('an actor keeps its new state name and its age when it wakes without a step', async () => {

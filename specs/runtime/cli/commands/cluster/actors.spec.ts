@@ -8,6 +8,8 @@ import { scratch } from '../../../../support/scratch.ts';
 
 const PATHS = ['shop/order-eu/1', 'shop/order/1', 'shop/order/10'];
 let folder;
+/** What the last command has written to stderr. */
+let notes;
 
 beforeAll(async () => {
   folder = scratch();
@@ -29,7 +31,10 @@ async function cluster(line) {
   using _ = vi
     .spyOn(process.stdout, 'write')
     .mockImplementation((text) => Boolean((printed += text)));
-  using __ = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
+  notes = '';
+  using __ = vi
+    .spyOn(process.stderr, 'write')
+    .mockImplementation((text) => Boolean((notes += text)));
   await runCli(['cluster', ...line.split(' '), folder.file('journal'), '--json']);
   return JSON.parse(printed);
 }
@@ -56,6 +61,31 @@ it('`mesh cluster` finds an actor by a field, lists its log and explains its sta
   });
 });
 
+it('`mesh cluster history --log --newest` reads the log backwards', async () => {
+  const entries = await cluster('history shop/order/1 --log');
+  expect(await cluster('history shop/order/1 --log --newest --limit 2')).toEqual(
+    entries.slice(-2).toReversed(),
+  );
+  expect(await cluster(`history shop/order/1 --log --newest --after ${entries[1].seq}`)).toEqual([
+    entries[0],
+  ]);
+});
+
+it.each([
+  ['ls --state opne', /^warning: No machine of .* has the state opne \(did you mean open\?\)\./],
+  ['count --supervisor shop/order --state open.paid', /^warning: No machine of shop\/order has/],
+  ['dead-letters shop/order --state open,gone', /^warning: .* the state gone\./],
+  ['ls --state closed', /^No actor matches/],
+  ['ls --state unknown', /^No actor matches/],
+  ['ls --failing', /^No actor matches/],
+])(
+  '`mesh cluster %s` selects nothing, and warns only of a state that no machine has',
+  async (line, note) => {
+    expect(await cluster(line)).toEqual([]);
+    expect(notes).toMatch(note);
+  },
+);
+
 it.each([
   ['pause shop/order', '--state'],
   ['show shop/order', 'shop/order/KEY'],
@@ -71,6 +101,11 @@ it.each([
 it.each([
   ['ls --where items', 'FIELD=VALUE'],
   ['history shop/order/1 --limit 1', '--log'],
+  ['history shop/order/1 --newest', '--log'],
+  ['pause shop/order --where items=a=b', '1 actor'],
+  ['retry shop/order --where items=none', '0 actors'],
+  ['delete shop/order --state open --older-than 1ms', '2 actors'],
+  ['delete shop/order --state closed --older-than 1ms', '0 actors'],
   ['delete shop/order --state open', '2 actors'],
   ['delete shop/order --suspended', '1 actor'],
   ['resume shop/order --state open', '1 actor'],

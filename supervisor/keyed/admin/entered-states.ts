@@ -1,12 +1,8 @@
 /** Finds the states that a microstep has entered, by the rules of SCXML. XState does not report them. */
 import type { AnyMachineSnapshot } from 'xstate';
-import { isBelow, type StateNode } from '../durable/releases/chart.ts';
-
-export interface Taken {
-  readonly source: StateNode;
-  readonly target: readonly StateNode[] | undefined;
-  readonly reenter: boolean;
-}
+import { isBelow, type StateNode } from '../../durable/releases/chart.ts';
+import type { Taken } from '../../durable/step-log.ts';
+import { activeNodesOf } from '../../xstate/internals.ts';
 
 /** A transition exits and enters only states below its domain. Undefined is above the root. */
 function domainOf({ source, target = [], reenter }: Taken): StateNode | undefined {
@@ -39,6 +35,7 @@ function domainsOf(transitions: readonly Taken[]): (StateNode | undefined)[] {
 /** `snapshot` is the result of the microstep. Without transitions, it is the machine's start. */
 export function enteredNodes(snapshot: AnyMachineSnapshot, transitions?: readonly Taken[]) {
   const domains = transitions ? domainsOf(transitions) : [undefined];
-  const { _nodes: active = [] } = snapshot;
+  // A machine whose start has failed has no states.
+  const active = activeNodesOf(snapshot) ?? [];
   return active.filter((node) => domains.some((domain) => contains(domain, node)));
 }
