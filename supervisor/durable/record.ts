@@ -61,8 +61,11 @@ export interface DurableRecord {
   readonly readyIn?: StateValue | undefined;
   /** The latest steps, oldest first, if `resume.history` is set. */
   readonly history?: readonly SavedStep[] | undefined;
-  /** When a keyed actor entered its states. */
-  readonly stateTimes?: StateTimes | undefined;
+  /** These two are a keyed actor's `StateTimes`. Every step writes them, so the label is left out. */
+  readonly stateSinceMs?: number | undefined;
+  readonly olderStates?: StateTimes['older'];
+  /** After a repair, the label to which they belong. An earlier release repairs without changing them. */
+  readonly repairedState?: string | undefined;
   /** For each promise or timer that finished during a shutdown, its messages. See `repeated-work.ts`. */
   readonly sent?: Readonly<Record<string, SentMessage[]>> | undefined;
 }

@@ -8,7 +8,7 @@ import { journalError, largeRecordHint } from './errors.ts';
 import { RECORD_CHARS_MAX, RECORD_CHARS_WARNED } from './journal.ts';
 import type { Split } from './parts.ts';
 import { toPlainJson } from './plain-json.ts';
-import { RECORD_FORMAT, type DurableRecord } from './record.ts';
+import { RECORD_FORMAT, type DurableRecord, type StateTimes } from './record.ts';
 import type { Splitter } from './splitter.ts';
 import type { Conversion } from './stored-refs.ts';
 import { withVerbatim } from './verbatim.ts';
@@ -18,6 +18,7 @@ import { stateOf, storableResult } from './xstate-durable.ts';
 interface Serialized {
   readonly text: string;
   readonly record: DurableRecord;
+  readonly times: StateTimes | undefined;
   readonly split: Split | undefined;
 }
 
@@ -116,13 +117,9 @@ export class Serializer {
 
   #inParts(cell: Cell, splitter: Splitter): Serialized | undefined {
     try {
-      let record: DurableRecord | undefined;
-      const [text, split] = splitter.split((prepare) => {
-        const head = this.#whole(cell, prepare);
-        record = head.record;
-        return head.text;
-      });
-      return record && { text, record, split };
+      let head: Serialized | undefined;
+      const [text, split] = splitter.split((prepare) => (head = this.#whole(cell, prepare)).text);
+      return head && { ...head, text, split };
     } catch {
       // The caller serializes the whole record, whose error has the right location.
       return undefined;
@@ -134,6 +131,7 @@ export class Serializer {
     const { path, life, tag } = actor;
     const nowMs = actor.persistence.clock.now();
     const state = stateOf(cell, path, actor.deadlines, nowMs, actor.turns.unhandled, prepare);
+    const times = actor.stateTimer?.timesOf(state.snapshot, nowMs);
 
     // Spreads would be slower. JSON omits the fields that are undefined.
     const record: DurableRecord = {
@@ -152,12 +150,13 @@ export class Serializer {
       history: life.history.length === 0 ? undefined : life.history,
       hasEventLog: actor.log && true,
       readyIn: life.readyIn,
-      stateTimes: actor.stateTimer?.timesOf(state.snapshot, nowMs),
+      stateSinceMs: times?.sinceMs,
+      olderStates: times?.older,
       sent: life.repeatedWork?.stored(),
     };
 
     const text = toPlainJson(path, record, state.actorIds, actor.lossPolicy);
-    return { text, record, split: undefined };
+    return { text, record, times, split: undefined };
   }
 }
 

@@ -14,7 +14,7 @@ import { PAUSED } from './operations-store.ts';
 import { indexEntryOf, inputOf, snapshotFrom } from '../records.ts';
 import type { FieldValue } from '../store.ts';
 import { fittedState } from './state-index.ts';
-import { relabelledTimes, timesAfter, timesIn } from './state-times.ts';
+import { changeAt, relabelledTimes, timesAfter, timesIn } from './state-times.ts';
 
 export type Command =
   | {
@@ -131,15 +131,18 @@ function repaired(
   const { failures: _, ...rest } = record;
   const children = new Set([...(addresses?.values() ?? [])].flat());
   const own = timesIn(stored);
-  const times = own && relabelledTimes(logic, own, fittedState(kind, path, text));
+  const old = own && relabelledTimes(logic, own, fittedState(kind, path, text));
   const state = storedLabel(stateLabel(record.snapshot));
+  const times = old && old.state !== state ? timesAfter(old, [changeAt(nowMs)], state) : old;
   const fields = {
     ...kind.tag,
     migrates: resume.migrate && true,
     savedAtMs: nowMs,
     release: REPAIRED,
     beforeRepair: undefined,
-    stateTimes: times && (times.state === state ? times : timesAfter(times, [[nowMs, []]], state)),
+    stateSinceMs: times?.sinceMs,
+    olderStates: times?.older,
+    repairedState: state,
   };
   const next = toPlainJson(path, { ...rest, ...fields }, children);
   if (next.length > RECORD_CHARS_MAX)

@@ -34,8 +34,10 @@ function domainsOf(transitions: readonly Taken[]): (StateNode | undefined)[] {
 
 /** `snapshot` is the result of the microstep. Without transitions, it is the machine's start. */
 export function enteredNodes(snapshot: AnyMachineSnapshot, transitions?: readonly Taken[]) {
-  const domains = transitions ? domainsOf(transitions) : [undefined];
   // A machine whose start has failed has no states.
   const active = activeNodesOf(snapshot) ?? [];
+  if (!transitions) return active;
+
+  const domains = transitions.length > 1 ? domainsOf(transitions) : transitions.map(domainOf);
   return active.filter((node) => domains.some((domain) => contains(domain, node)));
 }

@@ -7,8 +7,9 @@ import type { AnyActorLogic, AnyMachineSnapshot } from 'xstate';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Cell } from '../../delivery/cell.ts';
 import type { DurableRecord, StateTimes } from '../../durable/record.ts';
-import { familyOf, withAncestors } from '../../durable/releases/chart.ts';
+import { familyOf, withAncestors, type StateNode } from '../../durable/releases/chart.ts';
 import { nodeAtStoredPath } from '../../durable/releases/renamed.ts';
+import { REPAIRED } from '../../durable/repair.ts';
 import { LEVEL, stateLabel, storedLabel } from '../../durable/state-label.ts';
 import type { StateTimer, Taken } from '../../durable/step-log.ts';
 import type { Undo } from '../../durable/undo.ts';
@@ -16,8 +17,14 @@ import { snapshotOf } from '../../xstate/internals.ts';
 import { internals, isMachine } from '../../xstate/shape.ts';
 import { enteredNodes } from './entered-states.ts';
 
-/** A change of state, with the names of the states that it entered. */
-type Change = readonly [atMs: number, entered: readonly string[]];
+/** A change of state in a machine that has `level` machines above it. */
+interface Change {
+  readonly atMs: number;
+  readonly level: number;
+  readonly entered: readonly StateNode[];
+}
+
+export const changeAt = (atMs: number): Change => ({ atMs, level: 0, entered: [] });
 
 /** A state's name has one separator for each machine above its own: `open.paid`, or ` > waiting`. */
 const nameOf = (level: number, state: string): string => LEVEL.repeat(level) + state;
@@ -45,9 +52,19 @@ export const enteredAtMs = (times: Omit<StateTimes, 'state'>, query: string | un
 
 /** Returns the times after these changes, which have led to the label `state`. */
 export function timesAfter(old: StateTimes, changes: readonly Change[], state: string): StateTimes {
-  const [sinceMs] = changes.at(-1) as Change;
+  const last = changes.at(-1) as Change;
+  const sinceMs = last.atMs;
+  // Most steps enter a top-level state that has no substates.
+  if (
+    !old.older &&
+    last.level === 0 &&
+    last.entered.some(({ key, path }) => key === state && path.length === 1)
+  )
+    return { state, sinceMs };
+
   const times = new Map(namesIn(old.state, withAncestors).map((name) => [name, timeOf(old, name)]));
-  for (const [atMs, entered] of changes) for (const name of entered) times.set(name, atMs);
+  for (const { atMs, level, entered } of changes)
+    for (const { path } of entered) times.set(nameOf(level, path.join('.')), atMs);
 
   const older = namesIn(state, withAncestors)
     .map((name) => [name, times.get(name) ?? sinceMs] as const)
@@ -74,11 +91,11 @@ export function relabelledTimes(logic: AnyActorLogic, old: StateTimes, state: st
 }
 
 /** Returns undefined if an earlier release has written or repaired the record. It may be corrupt. */
-export function timesIn({ stateTimes, snapshot }: Partial<DurableRecord>): StateTimes | undefined {
-  const isValid = Number.isFinite(stateTimes?.sinceMs);
-  return isValid && stateTimes?.state === storedLabel(stateLabel(snapshot))
-    ? stateTimes
-    : undefined;
+export function timesIn(record: Partial<DurableRecord>): StateTimes | undefined {
+  const { stateSinceMs: sinceMs = NaN, olderStates: older, release, repairedState } = record;
+  const state = storedLabel(stateLabel(record.snapshot));
+  const isOwn = release !== REPAIRED || repairedState === state;
+  return isOwn && Number.isFinite(sinceMs) ? { state, sinceMs, older } : undefined;
 }
 
 export const isSameTimes = (a: StateTimes | undefined, b: StateTimes): boolean =>
@@ -135,28 +152,32 @@ export class StepTimes implements StateTimer {
   }
 
   childStopped(cell: Cell): void {
-    if (isMachine(internals(cell.actor).logic)) this.#push([]);
+    if (isMachine(internals(cell.actor).logic)) this.#push(changeAt(this.#clock.now()));
   }
 
   #add(cell: Cell, snapshot: AnyMachineSnapshot, transitions?: readonly Taken[]): void {
     let level = 0;
     for (let above = cell.parent; above; above = above.parent) level++;
-    const nodes = enteredNodes(snapshot, transitions);
-    if (nodes.length > 0) this.#push(nodes.map(({ path }) => nameOf(level, path.join('.'))));
+    const entered = enteredNodes(snapshot, transitions);
+    if (entered.length > 0) this.#push({ atMs: this.#clock.now(), level, entered });
   }
 
-  #push(entered: readonly string[]): void {
+  #push(change: Change): void {
     const changes = this.#changes;
-    changes.push([this.#clock.now(), entered]);
+    changes.push(change);
     this.#undo.add(() => changes.pop());
   }
 
   timesOf(snapshot: unknown, nowMs: number): StateTimes {
-    const state = storedLabel(stateLabel(snapshot));
     const old = this.#times;
+    const label = stateLabel(snapshot);
+    const isUnchanged = old !== undefined && this.#changes.length === 0;
+    if (isUnchanged && old.state === label) return old;
+
+    const state = storedLabel(label);
+    if (isUnchanged && old.state === state) return old;
     // Logic that is not a machine has no transitions, and neither has a child that fails.
-    if (old && old.state !== state && this.#changes.length === 0) this.#changes.push([nowMs, []]);
-    if (old && this.#changes.length === 0) return old;
+    if (isUnchanged) this.#changes.push(changeAt(nowMs));
 
     this.#times = old ? timesAfter(old, this.#changes, state) : { state, sinceMs: nowMs };
     this.#changes = [];
