@@ -60,7 +60,7 @@ it.each([
 it('lists the failing actors in a file of format 5 that no program runs', async () => {
   using folder = scratch();
   const store = openSqliteStore(systemClock, openCopy(folder, 'keyed-5'));
-  expect((await store.failing()).newest).toMatchObject([{ path: 'shop/order/2' }]);
+  expect((await store.overview()).failing).toMatchObject([{ path: 'shop/order/2' }]);
 });
 
 it('returns the stored outcomes of keyed and unkeyed actors from a file of format 4', async () => {

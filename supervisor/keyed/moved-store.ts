@@ -152,6 +152,7 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
         supervisors: current(overview.supervisors),
         oldest: current(overview.oldest),
         held: current(overview.held),
+        failing: current(overview.failing),
         dead: current(overview.dead),
         quarantined: current(overview.quarantined),
       };
@@ -166,10 +167,7 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
     entryTimes: (paths) => store.entryTimes(paths.map(toStored)).then(current),
     log: (path, page) => store.log(toStored(path), page),
     health: (paths) => store.health(paths.map(toStored)).then(current),
-    async failing() {
-      const { supervisors, newest } = await store.failing();
-      return { supervisors: current(supervisors), newest: current(newest) };
-    },
+    failingCounts: () => store.failingCounts().then(current),
     queued: (path) => store.queued(toStored(path)).then(current),
     async gauges(max) {
       const gauges = await store.gauges(max);

@@ -107,7 +107,7 @@ const CALLS = {
 
 const EXEMPT = [
   // Operators ask for these counts and searches. Metrics cache the counts.
-  'overview failing counts suspendedCounts callQueue total find queued deadLetters replay',
+  'overview failingCounts counts suspendedCounts callQueue total find queued deadLetters replay',
   // It retries the suspended actors when a process joins or leaves.
   'move',
   // It runs only during a backlog, and REQUEST_SEARCH limits the messages that it reads.

@@ -563,7 +563,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
   it('migrate tables of version 1, which `mesh cluster ls` reads as they are', async () => {
     await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
     const reader = await open({ creates: false });
-    expect((await reader.failing()).newest).toEqual([]);
+    expect((await reader.overview()).failing).toEqual([]);
     expect([(await reader.overview()).heldCount, await reader.find('', 1)]).toEqual([0, []]);
     await reader.close();
     await start();

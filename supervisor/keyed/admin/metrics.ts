@@ -50,7 +50,7 @@ export class ClusterMetrics {
       if (sizes[name] === UNCACHED_MAX)
         sizes[name] = (await this.#cached(name, () => store.gauges(ALL)))[name];
     const suspects = (await store.attempts()).filter(({ isWaiting }) => isWaiting);
-    const failing = await store.failing();
+    const failing = await store.failingCounts();
 
     const counts = await this.#cached(
       'states',
@@ -67,7 +67,7 @@ export class ClusterMetrics {
       gauge(
         'actors_failing',
         'Keyed actors that keep crashing, or are suspended because of an error.',
-        failing.supervisors.map(({ path, actors }) => [actors, { supervisor: path }]),
+        failing.map(({ path, actors }) => [actors, { supervisor: path }]),
       ),
       gauge(
         'suspects_waiting',

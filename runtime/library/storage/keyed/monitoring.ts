@@ -25,9 +25,6 @@ export const failingCountsSql = (failing: string): string => `SELECT path,
   (SELECT count(*) FROM ${failing} AS a WHERE a.path > s.path || '/' AND a.path < s.path || '0') AS actors
   FROM @.mesh_supervisor AS s ORDER BY path`;
 
-export const newestFailingSql = (failing: string, age: string): string =>
-  `SELECT path, reason, ${age} AS "ageMs" FROM ${failing} AS a ORDER BY at DESC, path LIMIT ${SHOWN_MAX}`;
-
 /** Parses the rows of the state index. The table of older states may be corrupt. */
 export const indexEntriesIn = (rows: readonly StoredEntry[]): IndexEntry[] =>
   rows.map(({ older, ...entry }) =>

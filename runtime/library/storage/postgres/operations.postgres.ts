@@ -20,11 +20,9 @@ import {
   CALL_QUEUE,
   UNOWNED,
   failingCountsSql,
-  failingSql,
   gaugesSql,
   healthSql,
   indexEntriesIn,
-  newestFailingSql,
   queuedSql,
 } from '../keyed/monitoring.ts';
 import { promisedSql, retentionJson } from '../keyed/retention.ts';
@@ -48,19 +46,18 @@ interface Tables extends Pick<ClusterStore, 'releases'> {
   readonly version: number;
   /** The optional tables that are known to exist. */
   readonly tables: Set<OptionalTable>;
-  /** `mesh_hold`, or an empty table in its place. */
-  readonly suspensions: string;
+  /** The result of `failingSql`. */
+  readonly failing: string;
 }
 
 export function postgresOperations(
   connections: Connections,
-  { version, tables, suspensions, releases }: Tables,
+  { version, tables, failing, releases }: Tables,
 ): OperationsStore {
   const { query, read, writeSlowly } = connections;
   const column = async <Value>(run: Query, sql: string, ...values: unknown[]): Promise<Value[]> =>
     (await run<object>(sql, ...values)).map((row) => Object.values(row)[0] as Value);
   const has = async (table: OptionalTable) => tables.has(table) || hasTable(read, table);
-  const failing = failingSql({ hasFailures: version >= 5, suspensions });
 
   /** The older states of the actor `t`, whose label has the time `since`. */
   const olderSql = (since: string): string =>
@@ -201,10 +198,7 @@ export function postgresOperations(
         ),
       ),
 
-    failing: async () => ({
-      supervisors: await read(failingCountsSql(failing)),
-      newest: await read(newestFailingSql(failing, AGE)),
-    }),
+    failingCounts: () => read(failingCountsSql(failing)),
 
     health: (paths) => read(healthSql('unnest($1::text[]) AS r (path)', version >= 4), paths),
 

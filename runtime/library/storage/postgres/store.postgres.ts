@@ -51,6 +51,7 @@ import { cleanupStatement } from './cleanup.postgres.ts';
 import { SENDER, TYPE_HASH, isReused, typeBitsOf } from '../keyed/event-ids.ts';
 import { MASK_BYTE, postgresOperations } from './operations.postgres.ts';
 import { addTables } from './optional-tables.postgres.ts';
+import { failingSql } from '../keyed/monitoring.ts';
 import { outcomesSql } from '../keyed/outcomes.ts';
 import { firstPageSql } from '../keyed/pages.ts';
 import { recordReader, type PageSql } from './parts.postgres.ts';
@@ -154,6 +155,7 @@ export async function openPostgresStore(
 function storeOn(connections: Connections, schema: string, version: number): ClusterStore {
   // Commands read the tables without migrating them.
   const suspensions = version > 1 ? '@.mesh_hold' : NO_SUSPENSIONS;
+  const failing = failingSql({ hasFailures: version >= 5, suspensions });
   const { query, read, writeSlowly, exclusively } = connections;
   const queryRow = async <Row>(sql: string, ...values: unknown[]) =>
     (await query<Row>(sql, ...values))[0] as Row;
@@ -190,7 +192,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
   }
 
   return {
-    ...postgresOperations(connections, { version, tables, suspensions, releases }),
+    ...postgresOperations(connections, { version, tables, failing, releases }),
     createSplitter,
 
     outdated: version < 4 ? (feature) => tablesOutdated(feature, schema, version) : undefined,
@@ -542,6 +544,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         ${list('seq, path, event, reason', '@.mesh_dead_letter', 'seq DESC')} AS dead,
         (SELECT count(*) FROM ${suspensions} AS h) AS "heldCount",
         ${list('path, code, reason', `${suspensions} AS h`, 'at DESC, path')} AS held,
+        (SELECT count(*) FROM ${failing} AS f) AS "failingCount",
+        ${list('path, reason', `${failing} AS f`, 'at DESC, path')} AS failing,
         ${list('path, code', '@.mesh_quarantine', 'seq DESC')} AS quarantined`);
 
       const count = `SELECT count(*) AS actors FROM @.mesh_actor WHERE path > $1 || '/' AND path < $1 || '0'`;

@@ -23,7 +23,6 @@ import {
   gaugesSql,
   healthSql,
   indexEntriesIn,
-  newestFailingSql,
   queuedSql,
 } from '../keyed/monitoring.ts';
 import { promisedSql, retentionJson, type RetentionDialect } from '../keyed/retention.ts';
@@ -34,7 +33,7 @@ import { typeBitsOf } from '../keyed/event-ids.ts';
 /** Selects the actors of the supervisor in the first parameter. */
 const BELOW = `path > ?1 || '/' AND path < ?1 || '0'`;
 const STATE = `coalesce(state, '${UNKNOWN_STATE}')`;
-const FAILING = failingSql().replaceAll('@.', '');
+export const FAILING = failingSql().replaceAll('@.', '');
 const OLDER = 'o.path = mesh_state.path AND o.since = mesh_state.since';
 
 /** When an actor entered the states whose names are in the JSON array `names`. See `enteredAtMs`. */
@@ -198,10 +197,7 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         ),
       ),
 
-    failing: async () => ({
-      supervisors: shared(failingCountsSql(FAILING)),
-      newest: shared(newestFailingSql(FAILING, '$1 - at'), clock.now()),
-    }),
+    failingCounts: async () => shared(failingCountsSql(FAILING)),
 
     health: async (paths) =>
       shared(healthSql('(SELECT value AS path FROM json_each($1)) AS r'), JSON.stringify(paths)),

@@ -57,6 +57,7 @@ import {
 import { exceeding } from '../keyed/dead-letter-rules.ts';
 import { TYPE_HASH, isReused, typeBitsOf } from '../keyed/event-ids.ts';
 import {
+  FAILING,
   RETENTION,
   parseVersions,
   sqliteOperations,
@@ -678,6 +679,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         dead: list('seq, path, event, reason', 'mesh_dead_letter', 'seq DESC'),
         heldCount: value('SELECT count(*) FROM mesh_hold'),
         held: list('path, code, reason', 'mesh_hold', 'at DESC, path'),
+        failingCount: value(`SELECT count(*) FROM ${FAILING}`),
+        failing: list('path, reason', FAILING, 'at DESC, path'),
         quarantined: list('path, code', 'mesh_quarantine', 'seq DESC'),
       };
     },
