@@ -145,8 +145,9 @@ async function finish({ fabric }: WorkloadPorts, record: InstanceRecord): Promis
   const { app, generation, digest, restart, version, strategy, nutrients } = plan;
   if (digest !== record.digest || restart !== record.restart) return;
   await fabric.endDeployment(app, generation, 'succeeded', null);
+  const basis = await fabric.basis(app);
   if ((await fabric.plan(app))?.generation !== generation) return;
-  await fabric.publishPlan({ app, digest, version, strategy, nutrients, min: 0, max: 0 });
+  await fabric.publishIf({ app, digest, version, strategy, nutrients, min: 0, max: 0 }, { basis });
 }
 
 /**

@@ -5,13 +5,36 @@
 import { fromCallback, fromPromise } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
+import { isDeployedWith } from '../../machines/workload/changes.ts';
 import { DEFAULT_SETTINGS } from '../../machines/workload/instance-rules.ts';
 import type { Deployment, Outcome, Plan } from '../../machines/workload/plan.ts';
-import { rolloutMachine, type RolloutEvent } from '../../machines/workload/rollout.machine.ts';
+import {
+  rolloutMachine,
+  type NextStep,
+  type RolloutEvent,
+} from '../../machines/workload/rollout.machine.ts';
 import { childSpec, type SupervisorSpec } from '../../supervisor/index.ts';
 import { ROLLOUTS, rolloutId } from './paths.ts';
-import { isUnavailable, type Fabric } from './ports/fabric.ts';
+import { isUnavailable, type AppView, type Fabric, type Unsubscribe } from './ports/fabric.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
+
+/** The effects of `preparing` for one command. */
+export interface RequestSteps {
+  check(): Promise<void>;
+  rescue(): Promise<void>;
+  awaitTurn(signal: AbortSignal): Promise<NextStep>;
+  release(): Promise<void>;
+  publish(): Promise<NextStep>;
+  record(): Promise<Outcome>;
+}
+
+/** The commands that this server has accepted. They hold secrets, so they stay out of snapshots. */
+export interface RequestPort {
+  /** Undefined once the command has ended, as it has after a restart of its actor. */
+  stepsOf(id: string): RequestSteps | undefined;
+  /** Closes the requests that nobody carries out any more. */
+  sweep(): Promise<void>;
+}
 
 /** Leases last fifteen seconds, so one-second precision is enough. */
 const SWEEP_INTERVAL_MS = 1_000;
@@ -20,11 +43,11 @@ const SWEEP_INTERVAL_MS = 1_000;
  * Runs until stopped. It crashes on unexpected store errors, and watches the plans again after a
  * restart.
  */
-export const createDeploymentController = (ports: WorkloadPorts) =>
+export const createDeploymentController = (ports: WorkloadPorts, requests?: RequestPort) =>
   fromPromise<void>(async ({ signal }) => {
     const stopWatching = watchPlans(ports);
     try {
-      await sweepLeases(ports, signal);
+      await sweepLeases(ports, requests, signal);
     } finally {
       stopWatching();
     }
@@ -107,6 +130,7 @@ export async function trialMsOf(
 /** Keeps retrying while the store is unavailable, because nothing else depends on the sweep. */
 async function sweepLeases(
   { fabric, clock, warn }: Pick<WorkloadPorts, 'fabric' | 'clock' | 'warn'>,
+  requests: RequestPort | undefined,
   signal: AbortSignal,
 ): Promise<void> {
   let isFailing = false;
@@ -115,8 +139,9 @@ async function sweepLeases(
     if (signal.aborted) return;
     try {
       const lost = await fabric.sweep();
-      isFailing = false;
       if (lost.length > 0) warn('lost', `no heartbeat from ${lost.join(', ')}`);
+      await requests?.sweep();
+      isFailing = false;
     } catch (error) {
       if (!isUnavailable(error)) throw error;
       if (!isFailing) warn('looking for lost nodes', error);
@@ -143,12 +168,71 @@ type Bindings = Required<NonNullable<Provided['actors']>>;
 const outcomeOf = (deployments: readonly Deployment[], generation: number): Outcome =>
   deployments.find((one) => one.generation === generation)?.outcome ?? 'stopped';
 
-export function createRolloutLogic({ fabric }: { readonly fabric: Fabric }) {
+/** Whether a pending deployment has a slot that does not serve its generation yet. */
+function isStarting({ plan, deployments, assignments, reports }: AppView): boolean {
+  if (deployments[0]?.outcome !== 'pending') return false;
+  const serving = reports.filter(
+    ({ generation, state }) => generation === plan.generation && state === 'serving',
+  );
+  return serving.length < assignments.length || (assignments.length === 0 && plan.max > 0);
+}
+
+/** Reports an app's view, and whether a process that is deployed together with it is still starting. */
+function watchTogether(
+  fabric: Fabric,
+  app: string,
+  listener: (view: AppView | null, isAhead: boolean) => void,
+): Unsubscribe {
+  let plans: readonly Plan[] = [];
+  fabric.watchPlans((all) => (plans = all))();
+  const parent = plans.find((plan) => plan.app === app)?.ties?.partOf ?? app;
+  const others = plans.filter(
+    (plan) => plan.app !== app && (plan.ties?.partOf ?? plan.app) === parent,
+  );
+
+  const views = new Map<string, AppView | null>();
+  const isMember = (view: AppView | null | undefined): view is AppView =>
+    view?.plan.app === parent ||
+    isDeployedWith(view?.deployments[0] ?? {}, views.get(parent)?.plan.generation ?? 0);
+  const stops = [...others.map((plan) => plan.app), app].map((name) =>
+    fabric.watchApp(name, (view) => {
+      views.set(name, view);
+      const own = views.get(app);
+      if (own === undefined) return;
+      const members = isMember(own) ? [...views.values()].filter(isMember) : [];
+      listener(
+        own,
+        members.some((member) => member !== own && isStarting(member)),
+      );
+    }),
+  );
+  return () => stops.forEach((stop) => stop());
+}
+
+export function createRolloutLogic({
+  fabric,
+  requests,
+}: {
+  readonly fabric: Fabric;
+  readonly requests?: RequestPort;
+}) {
+  const step = <Output>(run: (steps: RequestSteps, signal: AbortSignal) => Promise<Output>) =>
+    fromPromise<Output, { readonly request: string | undefined }>(async ({ input, signal }) => {
+      const steps = requests?.stepsOf(input.request ?? '');
+      if (steps === undefined) throw new Error('The command has ended.');
+      return run(steps, signal);
+    });
   const actors: Bindings = {
     crash,
+    checkRequest: step((steps) => steps.check()),
+    rescueDatabases: step((steps) => steps.rescue()),
+    awaitTurn: step((steps, signal) => steps.awaitTurn(signal)),
+    runRelease: step((steps) => steps.release()),
+    publishPlan: step((steps) => steps.publish()),
+    recordFailure: step((steps) => steps.record()),
     watchSlots: fromCallback<RolloutEvent, { app: string; generation: number }>(
       ({ input: { app, generation }, sendBack }) =>
-        fabric.watchApp(app, (view) => {
+        watchTogether(fabric, app, (view, isAhead) => {
           const outcome = outcomeOf(view?.deployments ?? [], generation);
           if (view === null || outcome !== 'pending')
             sendBack({ type: 'deployment.ended', outcome });
@@ -158,6 +242,7 @@ export function createRolloutLogic({ fabric }: { readonly fabric: Fabric }) {
               assignments: view.assignments,
               reports: view.reports,
               ...(view.assignments.length === 0 && view.plan.max > 0 && { isUnplaced: true }),
+              ...(isAhead && { isAhead }),
             });
         }),
     ),
@@ -173,7 +258,7 @@ export function createRolloutLogic({ fabric }: { readonly fabric: Fabric }) {
   return rolloutMachine.provide({ actors });
 }
 
-/** One child per pending deployment, removed when it finishes. */
+/** One child per command and per pending deployment, removed when it finishes. */
 export const rolloutsSpec = (logic: ReturnType<typeof createRolloutLogic>): SupervisorSpec => ({
   id: 'rollouts',
   type: 'supervisor',
@@ -200,3 +285,8 @@ export const rolloutChild = (
   { app, generation, strategy }: Pick<Plan, 'app' | 'generation' | 'strategy'>,
   stableMs = DEFAULT_SETTINGS.stableMs,
 ) => ({ id: rolloutId(app, generation), input: { app, generation, strategy, stableMs } });
+
+export const requestChild = (app: string, request: string) => ({
+  id: `${app}@request-${request}`,
+  input: { app, request, generation: 0, strategy: 'blue_green', stableMs: 0 },
+});

@@ -17,6 +17,8 @@ export interface Difference {
   readonly after: Configuration | undefined;
   /** The instances are replaced even if nothing else changed. */
   readonly isRestart: boolean;
+  /** Set if the plan asks again for a version whose deployment is unfinished. */
+  readonly repeats?: Change | undefined;
   /** Set only for a rollback. `settings` is the configuration of the target generation. */
   readonly rollback: { readonly generation: number; readonly settings?: Configuration } | undefined;
 }
@@ -33,6 +35,7 @@ export function changesOf(difference: Difference): Change[] {
     });
   else if (last?.digest !== plan.digest)
     changes.push({ kind: 'version', from: last?.version ?? null });
+  else if (difference.repeats) changes.push(difference.repeats);
   else if (last.intent === 'stop') changes.push({ kind: 'start' });
   const variables = namesChanged(
     { ...before.env, ...before.once },

@@ -1,13 +1,16 @@
 /**
- * One deployment of an app across all its slots. Decides when candidates may take traffic, and
- * whether the deployment succeeds or is rolled back.
+ * One deployment of an app, from the command to its last instance.
+ *
+ * The server that accepts a command runs `preparing`. It ends with a conditional write, and a draft
+ * that has become stale is drafted again. The leader then enters the chart at `running`, and
+ * decides when candidates may take traffic, and whether the deployment succeeds or is rolled back.
  *
  * A blue/green rollout has two phases: every candidate must be ready before any slot switches, so
  * one failure leaves all active instances untouched. `stop_first` proceeds slot by slot instead.
- * Once all slots are serving, they are watched for `stableMs`, so that a release that crashes in
- * its first seconds does not replace a working one.
+ * Once all slots of the app and its Procfile processes are serving, they are watched for `stableMs`,
+ * so that a release that crashes in its first seconds does not replace a working one.
  *
- * The final state is always the outcome that the fabric recorded. That may differ from the outcome
+ * The final state of `running` is always the outcome that the fabric recorded. That may differ from the outcome
  * this machine requested, and the watcher may report it before the request returns. Bound by
  * `actors/workload/rollout.actor.ts`.
  */
@@ -29,6 +32,8 @@ export interface RolloutInput {
   readonly strategy: Strategy;
   /** How long all slots must serve before the deployment succeeds. */
   readonly stableMs: number;
+  /** The ID of a request, to start at `preparing`. `generation` is then 0. */
+  readonly request?: string;
 }
 
 export interface RolloutContext extends RolloutInput {
@@ -40,6 +45,8 @@ export interface RolloutContext extends RolloutInput {
    * list then does not mean that there is nothing to wait for.
    */
   readonly isSeen: boolean;
+  /** True while a process that is deployed together with this one does not serve yet. */
+  readonly isAhead?: boolean;
 }
 
 export type RolloutEvent =
@@ -49,6 +56,7 @@ export type RolloutEvent =
       reports: readonly SlotReport[];
       /** True if the plan asks for instances, but no agent can run one. */
       isUnplaced?: boolean;
+      isAhead?: boolean;
     }
   | { type: 'deployment.ended'; outcome: Outcome }
   | { type: 'mesh.stop' };
@@ -62,6 +70,9 @@ export interface RolloutOutput {
  * have their own timeout.
  */
 export const PHASE_TIMEOUT_MS = 600_000;
+
+/** A fallback for a step of `preparing`. The longest one is a release command, which has half of this. */
+const STEP_TIMEOUT_MS = 3_600_000;
 
 /** The fabric normally answers in milliseconds. After this long it is stuck. */
 const FABRIC_TIMEOUT_MS = 30_000;
@@ -141,6 +152,21 @@ const finishAs = <Args>(outcomeIn: (args: Args) => Outcome) => {
 const finishAsReported = finishAs(({ event }: { event: { outcome: Outcome } }) => event.outcome);
 const finishAsReturned = finishAs(({ event }: { event: { output: Outcome } }) => event.output);
 
+/** What a request does after `queued` or `publishing`. */
+export type NextStep = 'release' | 'publish' | 'draft' | 'end';
+
+interface Step {
+  readonly request: string | undefined;
+}
+
+const stepInput = ({ context: { request } }: { context: RolloutContext }): Step => ({ request });
+
+const isNext = (wanted: NextStep) =>
+  ({
+    type: 'isNext',
+    params: ({ event }: { event: { output: NextStep } }) => ({ wanted, next: event.output }),
+  }) as const;
+
 export const rolloutMachine = setup({
   types: {} as {
     input: RolloutInput;
@@ -150,6 +176,12 @@ export const rolloutMachine = setup({
   },
   actors: {
     crash,
+    checkRequest: unbound<void, Step>('checkRequest'),
+    rescueDatabases: unbound<void, Step>('rescueDatabases'),
+    awaitTurn: unbound<NextStep, Step>('awaitTurn'),
+    runRelease: unbound<void, Step>('runRelease'),
+    publishPlan: unbound<NextStep, Step>('publishPlan'),
+    recordFailure: unbound<Outcome, Step>('recordFailure'),
     watchSlots: unboundWatch<RolloutEvent, { app: string; generation: number }>('watchSlots'),
     permitSlots: unbound<
       void,
@@ -170,6 +202,7 @@ export const rolloutMachine = setup({
       assignments: seen.assignments,
       reports: seen.reports,
       isSeen: seen.isUnplaced !== true,
+      isAhead: seen.isAhead === true,
     })),
     assignFailure: assign(({ context }) => {
       const failure = lossOf(context);
@@ -190,6 +223,9 @@ export const rolloutMachine = setup({
     }),
   },
   guards: {
+    isRequest: ({ context }) => context.request !== undefined,
+    isNext: (_, { wanted, next }: { wanted: NextStep; next: NextStep }) => wanted === next,
+    isInStep: ({ context }) => context.isAhead !== true,
     isStopFirst: ({ context }) => context.strategy === 'stop_first',
     isFailed: ({ context }) => failureOf(context) !== undefined,
     isLost: ({ context }) => lossOf(context) !== undefined,
@@ -205,15 +241,81 @@ export const rolloutMachine = setup({
   },
   delays: {
     PHASE_TIMEOUT_MS,
+    STEP_TIMEOUT_MS,
     FABRIC_TIMEOUT_MS,
     stableTime: ({ context }) => context.stableMs,
   },
 }).createMachine({
   id: 'rollout',
   context: ({ input }) => ({ ...input, assignments: [], reports: [], reason: null, isSeen: false }),
-  initial: 'running',
+  initial: 'entering',
   on: { 'mesh.stop': '.detached' },
   states: {
+    entering: { always: [{ guard: 'isRequest', target: 'preparing' }, { target: 'running' }] },
+    preparing: {
+      initial: 'checking',
+      states: {
+        checking: {
+          after: { STEP_TIMEOUT_MS: 'recording' },
+          invoke: {
+            src: 'checkRequest',
+            input: stepInput,
+            onDone: 'rescuing',
+            onError: 'recording',
+          },
+        },
+        rescuing: {
+          after: { STEP_TIMEOUT_MS: 'recording' },
+          invoke: {
+            src: 'rescueDatabases',
+            input: stepInput,
+            onDone: 'queued',
+            onError: 'recording',
+          },
+        },
+        queued: {
+          after: { STEP_TIMEOUT_MS: 'recording' },
+          invoke: {
+            src: 'awaitTurn',
+            input: stepInput,
+            onDone: [
+              { guard: isNext('release'), target: 'releasing' },
+              { guard: isNext('publish'), target: 'publishing' },
+              { target: 'checking' },
+            ],
+            onError: 'recording',
+          },
+        },
+        releasing: {
+          after: { STEP_TIMEOUT_MS: 'recording' },
+          invoke: {
+            src: 'runRelease',
+            input: stepInput,
+            onDone: 'publishing',
+            onError: 'recording',
+          },
+        },
+        publishing: {
+          after: { STEP_TIMEOUT_MS: 'recording' },
+          invoke: {
+            src: 'publishPlan',
+            input: stepInput,
+            onDone: [{ guard: isNext('end'), target: '#rollout.detached' }, { target: 'checking' }],
+            onError: 'recording',
+          },
+        },
+        recording: {
+          // The deployment controller closes a request that is left open here.
+          after: { FABRIC_TIMEOUT_MS: '#rollout.detached' },
+          invoke: {
+            src: 'recordFailure',
+            input: stepInput,
+            onDone: [finishAsReturned[1], finishAsReturned[3]],
+            onError: '#rollout.detached',
+          },
+        },
+      },
+    },
     running: {
       invoke: {
         src: 'watchSlots',
@@ -261,9 +363,24 @@ export const rolloutMachine = setup({
           },
           always: [
             { guard: 'isFailed', target: 'reverting', actions: 'assignFailure' },
-            { guard: 'areAllServing', target: 'watching' },
+            { guard: 'areAllServing', target: 'waiting' },
           ],
           after: { PHASE_TIMEOUT_MS: { target: 'reverting', actions: 'assignFailure' } },
+        },
+        waiting: {
+          // The other processes have deadlines of their own, and a failure of one reverts all.
+          always: [
+            { guard: 'isLost', target: 'reverting', actions: 'assignFailure' },
+            { guard: 'isInStep', target: 'watching' },
+          ],
+          on: {
+            'slots.changed': {
+              guard: { type: 'hasNewSlot', params: ({ event }) => event },
+              target: 'choosing',
+              actions: { type: 'assignSlots', params: ({ event }) => event },
+            },
+          },
+          after: { PHASE_TIMEOUT_MS: 'choosing' },
         },
         watching: {
           always: { guard: 'isLost', target: 'reverting', actions: 'assignFailure' },
@@ -274,7 +391,7 @@ export const rolloutMachine = setup({
         replacing: {
           always: [
             { guard: 'isFailed', target: 'reverting', actions: 'assignFailure' },
-            { guard: 'areAllServing', target: 'watching' },
+            { guard: 'areAllServing', target: 'waiting' },
             { guard: 'isNextDue', target: 'permittingNext' },
           ],
           after: { PHASE_TIMEOUT_MS: { target: 'reverting', actions: 'assignFailure' } },

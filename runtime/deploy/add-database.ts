@@ -7,6 +7,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CommandLine } from '../../actors/workload/ports/process.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
+import type { StepOrigin } from '../mesh/control/mesh-control.ts';
 import { execute } from '../system/execute.ts';
 import { homePaths } from '../system/home.ts';
 import { tryLock } from '../system/sqlite/file-lock.sqlite.ts';
@@ -25,6 +26,7 @@ import { deployError } from './errors.ts';
 import { asCoded } from '../library/commands/errors.ts';
 import { originToRecord } from './origin.ts';
 import { publishSource } from './publish.ts';
+import { openSteps, type Steps } from './steps-request.ts';
 import { isImageSource } from './source-kind.ts';
 
 const PASSWORD_BYTES = 24;
@@ -156,7 +158,11 @@ async function add(
       'Use an image that is based on the official one.',
     );
 
-  const origin = originToRecord();
+  // A newer version of the database cancels the remaining steps. For the app, only its removal does.
+  await using ofApp = await openSteps(mesh, { apps: [app], kind: 'adjustment' }, context.signal);
+  const kind = hasData ? 'adjustment' : 'project';
+  await using ofDatabase = await openSteps(mesh, { apps: [name], kind }, context.signal);
+  const originFor = (steps: Steps): StepOrigin => ({ ...originToRecord(), ...steps.mark() });
   const secrets = Object.fromEntries(
     (hasData ? [] : preset.passwords).map((secretName) => [
       secretName,
@@ -166,16 +172,27 @@ async function add(
 
   try {
     context.signal?.throwIfAborted();
-    if (!hasData) await mesh.configure({ app: name, env: { ...preset.env }, secrets, origin });
+    if (!hasData)
+      await mesh.configure({
+        app: name,
+        env: { ...preset.env },
+        secrets,
+        origin: originFor(ofDatabase),
+      });
     if (status?.plan.intent !== 'run') {
-      const plan = await startDeployment(mesh, await mesh.info(), { app: name, digest }, context);
+      const request = { app: name, digest, origin: originFor(ofDatabase) };
+      const plan = await startDeployment(mesh, await mesh.info(), request, context);
       await waitForDeployment(mesh, plan, wanted);
     } else if (status.state === 'deploying') await waitForDeployment(mesh, status.plan, wanted);
     if (hasUrl) return status?.plan.intent !== 'run';
 
     const password = secrets[preset.passwords[0]] ?? (await passwordOf(mesh, wanted));
     const url = preset.urlOf(encodeURIComponent(password), `{address:${name}}`);
-    const restart = await mesh.configure({ app, secrets: { [variable]: url }, origin });
+    const restart = await mesh.configure({
+      app,
+      secrets: { [variable]: url },
+      origin: originFor(ofApp),
+    });
     if (restart) await waitForDeployment(mesh, restart, wanted);
     else note(context, `${app} is not running. It gets ${variable} at its next start.`);
     return true;
@@ -184,7 +201,7 @@ async function add(
     try {
       // While the app has the URL, it may already have written to the database.
       if (!hasData && !(await variableNames(app)).includes(variable)) {
-        await remove(mesh, wanted);
+        await remove(mesh, wanted, ofDatabase.mark());
         isRemoved = true;
       }
     } catch (cause) {
@@ -201,12 +218,19 @@ async function add(
   }
 }
 
-async function remove(mesh: DeployTarget, { name, preset, ...options }: Wanted): Promise<void> {
-  if ((await mesh.apps()).some(({ app }) => app === name)) await mesh.remove(name, true);
+async function remove(
+  mesh: DeployTarget,
+  { name, preset, ...options }: Wanted,
+  origin: StepOrigin,
+): Promise<void> {
+  // A mesh of 0.5.0 accepts no origin for a removal.
+  if ((await mesh.apps()).some(({ app }) => app === name))
+    await mesh.remove(name, true, undefined, origin.request ? origin : undefined);
   else
     await mesh.configure({
       app: name,
       remove: [...preset.passwords, ...Object.keys(preset.env ?? {})],
+      origin,
     });
   note(options, `The new database ${name} was removed again.`);
 }

@@ -12,7 +12,7 @@ import { volumeFolder, volumesAmong } from '../../machines/workload/image.schema
 import type { Plan } from '../../machines/workload/plan.ts';
 import { dataNameOf } from '../../machines/workload/related-apps.ts';
 import { connectControl } from '../mesh/control/client.ts';
-import type { MeshControl } from '../mesh/control/mesh-control.ts';
+import type { MeshControl, StepOrigin } from '../mesh/control/mesh-control.ts';
 import type { ImportStep, SavedData } from '../mesh/data/data-control.ts';
 import { serverError } from '../mesh/servers/errors.ts';
 import { homeIdOf, ensureHome, homePaths } from '../system/home.ts';
@@ -33,6 +33,7 @@ import { deployError } from './errors.ts';
 import { checkImport } from './import-checks.ts';
 import { originToRecord, withOrigin } from './origin.ts';
 import { runningManifest } from './running-image.ts';
+import { isOvertaken, openSteps, type Steps } from './steps-request.ts';
 import { LISTING, completeData, placeVolume } from './volume-import.ts';
 
 const STOP_POLL_MS = 50;
@@ -186,7 +187,8 @@ export async function replaceAppData<Result>(
   options: ReplaceOptions<Result>,
 ): Promise<Result | undefined> {
   if (!isName(app)) throw deployError('MESH_ERR_CLI_USAGE', `"${app}" is not a valid app name.`);
-  const { name, users } = await dataOf(control, app);
+  const { name, users: known } = await dataOf(control, app);
+  let users = known;
   const paths = ensureHome(control.home);
   const { fill } = options;
   const isNew = typeof fill !== 'string';
@@ -205,8 +207,20 @@ export async function replaceAppData<Result>(
   const runStep = (step: ImportStep['step']): Promise<void> =>
     control.importData({ app, id, step });
   const current = before?.entries ?? [];
-  const running = appsToRestart(users);
-  let isStopped = false;
+  let running: readonly string[] = [];
+  let steps: Steps | undefined;
+  await using stack = new AsyncDisposableStack();
+  const origin = (): StepOrigin | undefined => (steps?.mark().request ? steps.mark() : undefined);
+  /** Unpacking can take hours, so the apps are held, and their state is read, only now. */
+  const stopAll = async (): Promise<void> => {
+    if (steps === undefined) {
+      const apps = [...new Set([app, ...users.map((user) => user.app)])];
+      steps = stack.use(await openSteps(control, { apps, kind: 'data' }));
+      ({ users } = await dataOf(control, app));
+      running = appsToRestart(users);
+    }
+    await waitUntilStopped(control, users, origin());
+  };
 
   renewDataFolder(paths);
   try {
@@ -225,8 +239,7 @@ export async function replaceAppData<Result>(
 
       if (placed && volumesAmong(current).some((path) => path !== placed.volume)) {
         // The other volumes must not change after they are copied.
-        isStopped = true;
-        await waitUntilStopped(control, users);
+        await stopAll();
         for await (const copy of control.copyData(app)) {
           await completeData(folder, placed.rows, copy.folder);
           break;
@@ -234,10 +247,10 @@ export async function replaceAppData<Result>(
       } else if (placed) await completeData(folder, placed.rows);
       await runStep('stage');
     }
-    await waitUntilStopped(control, users);
+    await stopAll();
   } catch (error) {
     if (isNew) await removeAppFiles(folder);
-    if (isStopped) await restartAll(control, running);
+    await restartAll(control, running, origin());
     throw error;
   }
 
@@ -245,17 +258,23 @@ export async function replaceAppData<Result>(
   await runStep('swap');
   let result: Result | undefined;
   try {
-    if (running.length > 0) result = await options.follow(await restartAll(control, running));
+    if (running.length > 0)
+      result = await options.follow(await restartAll(control, running, origin()));
   } catch (error) {
+    // Stopping or removing an app says nothing against its new data.
+    if (isOvertaken(error)) {
+      note(options, `A newer command has stopped ${app}. Its data was replaced before that.`);
+      return undefined;
+    }
     // There is nothing to go back to, and without data no other version could be deployed either.
     if (wasLost) {
       note(options, `The imported data of ${app} was kept, so that another version can use it.`);
       throw error;
     }
-    await waitUntilStopped(control, users);
+    await stopAll();
     await runStep('swap');
     if (isNew) await runStep('drop');
-    await restartAll(control, running);
+    await restartAll(control, running, origin());
     note(options, `Restored the previous data of ${app}.`);
     throw error;
   }
@@ -309,14 +328,22 @@ function appsToRestart(users: readonly Plan[]): readonly string[] {
  * Restarts the apps without waiting for each to become healthy, because they may depend on each
  * other.
  */
-async function restartAll(control: MeshControl, apps: readonly string[]): Promise<readonly Plan[]> {
+async function restartAll(
+  control: MeshControl,
+  apps: readonly string[],
+  origin?: StepOrigin,
+): Promise<readonly Plan[]> {
   const plans: Plan[] = [];
-  await attemptAll(apps, async (app) => plans.push(await control.restart(app)));
+  await attemptAll(apps, async (app) => plans.push(await control.restart(app, origin)));
   return plans;
 }
 
-async function waitUntilStopped(control: MeshControl, users: readonly Plan[]): Promise<void> {
-  for (const { app } of users) await control.stopApp(app);
+async function waitUntilStopped(
+  control: MeshControl,
+  users: readonly Plan[],
+  origin?: StepOrigin,
+): Promise<void> {
+  for (const { app } of users) await control.stopApp(app, origin);
   const deadlineMs = performance.now() + STOP_TIMEOUT_MS;
   for (; ; await pause(STOP_POLL_MS)) {
     const left = (await control.ps()).find((row) => users.some(({ app }) => app === row.app));

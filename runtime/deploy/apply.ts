@@ -7,6 +7,7 @@ import { isName } from '../../machines/kernel/ids.ts';
 import { widenedField } from '../../machines/workload/gate.schema.ts';
 import type { Origin, Plan } from '../../machines/workload/plan.ts';
 import { dataNameOf, shortNameOf } from '../../machines/workload/related-apps.ts';
+import { carrierOf, hasChange } from '../../machines/workload/unfinished.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import { recordDependencies } from '../workload/dependencies.fs.ts';
@@ -32,6 +33,7 @@ import { namesInMesh, renameApps } from './project-names.ts';
 import { publishFile, publishSource } from './publish.ts';
 import { runningImage } from './running-image.ts';
 import { publishProject, withSecrets } from './sources.ts';
+import { isOvertaken, openSteps, type Steps } from './steps-request.ts';
 import { countsIn, hostsIn, settingsIn, type MeshState, type Step } from './steps.ts';
 
 /** `timeoutMs` applies to each app. */
@@ -84,23 +86,26 @@ export function applyProject(
       options.pull ? undefined : (app) => runningImage(control, context.home, app),
     );
 
-    const statuses = await control.apps();
-    const before = await readState(control, context, statuses, project, previewed);
     const { services, server } = homePaths(context.home);
-    const localTimes = addressTimes(services);
-    const assignedAtMs = existsSync(server)
-      ? addressTimesOfMesh(localTimes, statuses, before)
-      : localTimes;
     const earlier = earlierRelease(context.home, (subject, error) =>
       warn(context, `Error while ${subject}: ${asCoded(error).message}`),
     );
-    const { steps, dependencies, warnings } = stepsWithDependencies(
-      project,
-      before,
-      statuses,
-      assignedAtMs,
-      earlier,
-    );
+    const compare = async () => {
+      const statuses = await control.apps();
+      const before = await readState(control, context, statuses, project, previewed);
+      const localTimes = addressTimes(services);
+      const assignedAtMs = existsSync(server)
+        ? addressTimesOfMesh(localTimes, statuses, before)
+        : localTimes;
+      const planned = stepsWithDependencies(project, before, statuses, assignedAtMs, earlier);
+      return { statuses, before, ...planned };
+    };
+    // Compare first, because a project that is refused must cancel no deployment.
+    const first = await compare();
+    const wanted = { apps: [...project.keys()], kind: 'project', origin } as const;
+    await using request = dryRun ? undefined : await openSteps(control, wanted, signal);
+    const isOrdered = request?.mark().request !== undefined;
+    const { statuses, before, steps, dependencies, warnings } = isOrdered ? await compare() : first;
 
     for (const warning of warnings) warn(context, warning);
     reportReferences(context, project);
@@ -115,12 +120,12 @@ export function applyProject(
     if (others.length > 0)
       note(context, `Not in the file, so left unchanged: ${others.join(', ')}.`);
 
-    checkAppStates(context, project, statuses, dryRun);
+    checkAppStates(context, project, statuses, dryRun || isOrdered);
 
     signal?.throwIfAborted();
     const changed = steps.filter(({ changes }) => changes.length > 0);
     if (dryRun) return { apps, others, applied: false };
-    await rollOut({ control, origin, before, onProgress, timeoutMs }, changed, signal);
+    await rollOut({ control, origin, request, before, onProgress, timeoutMs }, changed, signal);
     await recordDependencies(context.home, dependencies).catch((error: unknown) =>
       warn(context, `The shutdown order of the apps was not saved: ${asCoded(error).message}`),
     );
@@ -128,17 +133,17 @@ export function applyProject(
   });
 }
 
-/** Refuses a project with an app that is being deployed, and notes its unhealthy apps. */
+/** Notes the unhealthy apps of a project. A mesh of 0.5.0 cannot cancel a deployment, so that is refused. */
 function checkAppStates(
   context: WaitOptions,
   project: Project,
   statuses: readonly AppStatus[],
-  dryRun: boolean,
+  allowsDeploying: boolean,
 ): void {
   for (const { app, plan, state, why } of statuses) {
     if (!project.has(plan.ties?.partOf ?? app)) continue;
     // While an app is deploying, the version to roll back to is not yet known.
-    if (state === 'deploying' && !dryRun)
+    if (state === 'deploying' && !allowsDeploying)
       throw deployError(
         'MESH_ERR_CLI_PROJECT_FAILED',
         `${app} is being deployed. Nothing was changed.`,
@@ -200,8 +205,12 @@ async function reportUnusedSecrets(
 interface Rollout extends Omit<WaitOptions, 'signal'> {
   readonly control: MeshControl;
   readonly origin: Origin;
+  readonly request?: Steps | undefined;
   readonly before: MeshState;
 }
+
+/** The origin of the next step. */
+const stepOrigin = ({ origin, request }: Rollout): Origin => ({ ...origin, ...request?.mark() });
 
 /**
  * Deploys the steps in order and rolls back on failure or abort. MESH_ERR_CLI_PROJECT_FAILED lists
@@ -213,18 +222,18 @@ export async function rollOut(
   signal?: AbortSignal,
 ): Promise<void> {
   const { control } = rollout;
-  const published: Plan[] = [];
+  const published: Published[] = [];
   const touched: ProcessStep[] = [];
   for (const { app, request, processes = [], secrets } of steps) {
-    const origin = { ...rollout.origin, ...request.origin };
+    const origin = (): Origin => ({ ...stepOrigin(rollout), ...request.origin });
     let isVolumeNew = false;
     try {
       signal?.throwIfAborted();
       isVolumeNew = await createsVolume(rollout, request).catch(() => false);
-      const restart = secrets && (await control.configure({ app, secrets, origin }));
+      const restart = secrets && (await control.configure({ app, secrets, origin: origin() }));
       if (restart) await waitForSuccess(rollout, restart, signal);
-      const plan = await control.run({ ...request, origin });
-      published.push(plan);
+      const plan = await control.run({ ...request, origin: origin() });
+      published.push({ plan, variables: request.variables ?? {} });
       await waitForSuccess(rollout, plan, signal);
       isVolumeNew = false;
       for (const one of processes) {
@@ -239,24 +248,34 @@ export async function rollOut(
         await restoreProcess(rollout, { ...one, missingSecrets: [] }).catch((error: unknown) =>
           left.push(`${one.app} was not rolled back: ${asCoded(error).message}`),
         );
-      for (const plan of published.toReversed()) {
-        note(rollout, `Rolling back ${plan.app}.`);
-        await rollBack(rollout, plan).catch((error: unknown) =>
-          left.push(`${plan.app} was not rolled back: ${asCoded(error).message}`),
+      const isReleaseFailed = codeOf(cause) === 'MESH_ERR_FABRIC_RELEASE';
+      // A failed release command leaves a new app behind, without instances.
+      if (isReleaseFailed && !rollout.before.plans.has(app))
+        await removeNew(rollout, app).catch((error: unknown) => {
+          if (codeOf(error) !== 'MESH_ERR_FABRIC_UNKNOWN_APP')
+            left.push(`${app} was not removed: ${asCoded(error).message}`);
+        });
+      for (const one of published.toReversed()) {
+        note(rollout, `Rolling back ${one.plan.app}.`);
+        await rollBack(rollout, one).catch((error: unknown) =>
+          left.push(`${one.plan.app} was not rolled back: ${asCoded(error).message}`),
         );
       }
       // This app's plan may have been published even though no response arrived.
-      const isKnown = published.at(-1)?.app === app;
+      const isKnown = published.at(-1)?.plan.app === app;
       // A program that was interrupted while it initialized its volume would take it for complete.
-      if (isVolumeNew && (isKnown || codeOf(cause) === 'MESH_ERR_FABRIC_RELEASE'))
+      if (isVolumeNew && (isKnown || isReleaseFailed))
         await removeVolume(rollout, app).catch((error: unknown) =>
           left.push(`The new volume of ${app} was not deleted: ${asCoded(error).message}`),
         );
       if (!isKnown && /CONTROL_(?!INVALID)|UNAVAILABLE/.test(asCoded(cause).code))
         left.push(`The mesh did not respond: see \`mesh status ${app}\`.`);
+      const restored = isOvertaken(cause)
+        ? 'A newer command has changed it. All other apps are in their previous state.'
+        : 'All apps are in their previous state.';
       throw deployError(
         'MESH_ERR_CLI_PROJECT_FAILED',
-        `Deploying ${app} ${isInterrupted ? 'was interrupted' : 'failed'}. ${left.join(' ') || 'All apps are in their previous state.'}`,
+        `Deploying ${app} ${isInterrupted ? 'was interrupted' : 'failed'}. ${left.join(' ') || restored}`,
         { details: { app, left }, ...(!isInterrupted && { cause, hint: asCoded(cause).hint }) },
       );
     }
@@ -275,14 +294,14 @@ async function removeVolume(rollout: Rollout, app: string): Promise<void> {
   // The app still exists if someone else has changed it, and may share the volume with an earlier one.
   if ((await control.apps()).some(({ plan }) => dataNameOf(plan) === app)) return;
   if ((await control.describeData(app)).entries.length === 0) return;
-  await control.remove(app, true, true);
+  await control.remove(app, true, true, removalOrigin(rollout));
   note(rollout, `Deleted the volume that the failed first deployment of ${app} created.`);
 }
 
 async function setUpProcess(rollout: Rollout, step: ProcessStep, signal?: AbortSignal) {
-  const { control, origin } = rollout;
+  const { control } = rollout;
   const { app, env, range, missingSecrets } = step;
-  const restart = env && (await replaceVariables(control, app, env, origin));
+  const restart = env && (await replaceVariables(control, app, env, stepOrigin(rollout)));
   if (restart) await waitForSuccess(rollout, restart, signal);
   // The secrets of a process can only be set once the process exists.
   for (const name of missingSecrets)
@@ -291,7 +310,11 @@ async function setUpProcess(rollout: Rollout, step: ProcessStep, signal?: AbortS
       `${app} is not started. Run \`mesh secret set ${app} ${name}\`, then apply again.`,
     );
   if (range && missingSecrets.length === 0)
-    await waitForSuccess(rollout, await control.scale({ app, ...range, origin }), signal);
+    await waitForSuccess(
+      rollout,
+      await control.scale({ app, ...range, origin: stepOrigin(rollout) }),
+      signal,
+    );
 }
 
 async function restoreProcess(rollout: Rollout, step: ProcessStep): Promise<void> {
@@ -322,28 +345,60 @@ async function waitForSuccess(
   );
 }
 
-async function rollBack(rollout: Rollout, { app, generation }: Plan): Promise<void> {
-  const { control, origin, before } = rollout;
+interface Published {
+  readonly plan: Plan;
+  readonly variables: Readonly<Record<string, string>>;
+}
+
+/** A mesh of 0.5.0 accepts no origin for a removal. */
+const removalOrigin = (rollout: Rollout): Origin | undefined =>
+  rollout.request?.mark().request === undefined ? undefined : stepOrigin(rollout);
+
+async function removeNew(rollout: Rollout, app: string): Promise<void> {
+  await rollout.control.remove(app, false, true, removalOrigin(rollout));
+}
+
+/** The variables without the project's changes. What someone else has changed since then stays. */
+async function variablesBefore({ control, before }: Rollout, { plan, variables }: Published) {
+  const [then, now] = [settingsIn(before, plan.app).env, await control.settings(plan.app)];
+  const values = Object.keys({ ...then, ...now.env }).flatMap((name) => {
+    const value = now.env[name] === variables[name] ? then[name] : now.env[name];
+    return value === undefined || now.secrets.includes(name) ? [] : [[name, value] as const];
+  });
+  return Object.fromEntries(values);
+}
+
+async function rollBack(rollout: Rollout, published: Published): Promise<void> {
+  const { control, before, request } = rollout;
+  const { app, generation } = published.plan;
   const { plan: now, deployments } = await control.status(app);
-  // An app that has finished scales itself to zero, which is the only change without an author.
+  // Without a request, the history has to show whether someone else has changed the app. An app
+  // that has finished scales itself to zero, which is the only change without an author.
   const newest = deployments.find(
     (one) => one.generation === generation || one.max > 0 || one.origin?.by !== undefined,
   );
-  if (newest?.generation !== generation)
+  if (request?.mark().request === undefined && newest?.generation !== generation)
     throw deployError(
       'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
       'Someone else changed the app in the meantime.',
     );
+  const { outcome } = carrierOf(deployments, generation) ?? {};
+  // A cancelled deployment has left nothing behind.
+  if (outcome === 'superseded' || outcome === 'stopped') return;
   const then = before.plans.get(app);
-  const { env } = settingsIn(before, app);
   if (then === undefined) {
-    await control.remove(app, false, true);
-    await replaceVariables(control, app, env);
+    const variables = await variablesBefore(rollout, published);
+    await removeNew(rollout, app);
+    await replaceVariables(control, app, variables, stepOrigin(rollout));
     return;
   }
   // The mesh has already rolled back to the previous version.
-  if (newest.outcome === 'reverted' && then.intent === 'run') return;
-  const { digest, min, max, strategy, hosts = [] } = then;
+  if (outcome === 'reverted' && then.intent === 'run') return;
+  const { digest, strategy, hosts = [] } = then;
+  const isScaled = deployments.some(
+    (one) => one.generation > generation && one.origin?.by && hasChange(one, 'scale'),
+  );
+  const { min, max } = isScaled ? now : then;
   const edgeOf = (version: string) => before.manifests.get(version)?.edge;
   const widened = widenedField(edgeOf(now.digest), edgeOf(digest));
   if (widened)
@@ -352,12 +407,17 @@ async function rollBack(rollout: Rollout, { app, generation }: Plan): Promise<vo
       `Its previous version admits clients that edge.${widened} now refuses.`,
     );
 
-  const request = { app, digest, min, max, strategy, hosts, variables: env, anyName: true, origin };
+  const variables = await variablesBefore(rollout, published);
+  const previous = { app, digest, min, max, strategy, hosts, variables, anyName: true };
   const processes = countsIn(before, then);
   const hasProcesses = Object.keys(processes).length > 0;
-  const plan = await control.run({ ...request, ...(hasProcesses && { processes }) });
+  const plan = await control.run({
+    ...previous,
+    ...(hasProcesses && { processes }),
+    origin: stepOrigin(rollout),
+  });
   // Hosts only change when a deployment succeeds.
   if (then.intent === 'run' || !isDeepStrictEqual(hostsIn(now), hostsIn(then)))
     await waitForSuccess(rollout, plan);
-  if (then.intent === 'stop') await control.stopApp(app, origin);
+  if (then.intent === 'stop') await control.stopApp(app, stepOrigin(rollout));
 }

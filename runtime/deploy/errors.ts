@@ -27,8 +27,8 @@ export const DEPLOY_ERRORS = {
   MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN: {
     hint: 'See `mesh history APP` for the newer deployment.',
     explain:
-      'A newer command for the same app (run, scale, rollback or stop) replaced this ' +
-      'deployment before it was complete.',
+      'A newer command for the same app (run, apply, rollback, stop or rm) replaced this ' +
+      'one before it was complete. Its change is not in effect.',
   },
   MESH_ERR_CLI_TIMED_OUT: {
     retryable: true,

@@ -82,6 +82,8 @@ import type { Servers } from './servers/servers.ts';
 import type { MachineOptions } from './servers/open-servers.ts';
 import type { MeshPeerOptions } from './mesh-peer.ts';
 import { JobRuns } from './jobs/job-runs.ts';
+import { ReleaseRuns } from './jobs/release-runs.ts';
+import { Requests } from './apps/requests.ts';
 import { lastFailedRun } from './jobs/job-history.ts';
 import { Packages } from './apps/packages.ts';
 import { deferrable, type DeferrableFiles } from './apps/deferrable-files.ts';
@@ -172,6 +174,8 @@ export interface MeshParts {
   readonly packages: Packages;
   readonly earlier: EarlierRelease;
   readonly jobRuns: JobRuns;
+  readonly releaseRuns: ReleaseRuns;
+  readonly requests: Requests;
   readonly trust: TrustStore;
   readonly pool: WorkerPool;
   readonly ports: WorkloadPorts;
@@ -472,6 +476,7 @@ export async function composeMesh(
   const onDemand = flows.onDemand(clock, edgeOfMesh.accessLog);
   stack.defer(() => onDemand[Symbol.dispose]());
 
+  const requests = new Requests(() => parts);
   const children = {
     pool: workerPoolSpec(threads),
     coordinator: (coordinator ?? identities?.builtIn)?.spec,
@@ -484,8 +489,8 @@ export async function composeMesh(
         ...capacity,
       }),
     })),
-    rollouts: rolloutsSpec(createRolloutLogic({ fabric })),
-    controller: deploymentControllerChildSpec(createDeploymentController(ports)),
+    rollouts: rolloutsSpec(createRolloutLogic({ fabric, requests })),
+    controller: deploymentControllerChildSpec(createDeploymentController(ports, requests)),
   };
 
   const journal = stack.adopt(journalOf(paths, ports), (opened) => opened.close());
@@ -518,6 +523,8 @@ export async function composeMesh(
     guardedFiles,
     withdraw,
     jobRuns: new JobRuns(ports, paths.jobs),
+    releaseRuns: new ReleaseRuns(),
+    requests,
     logger: options.logger,
     packages: new Packages({
       fabric,

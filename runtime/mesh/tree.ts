@@ -14,7 +14,7 @@
  *     │     ├─ @agent            follows the agent's assignments
  *     │     └─ hello …           one agent/app pair per slot
  *     ├─ background              one_for_one: jobs, alerts, backups and more; see background.ts
- *     ├─ rollouts                one actor per pending deployment
+ *     ├─ rollouts                one actor per command and per pending deployment
  *     └─ deployment-controller   starts rollouts, expires leases
  */
 import type { ChildSpec, SupervisorSpec } from '../../supervisor/index.ts';

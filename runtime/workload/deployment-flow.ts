@@ -125,10 +125,14 @@ export class DeploymentFlows {
     return {
       ...fabric,
       publishPlan: (request) => this.#run(request, () => fabric.publishPlan(request)),
+      publishIf: (request, condition) =>
+        this.#run(request, () => fabric.publishIf(request, condition)),
       configure: (app, change) =>
         this.#run({ app, name: 'Configure' }, () => fabric.configure(app, change)),
-      stopApp: (app, origin) =>
-        this.#run({ app, name: 'StopApp' }, () => fabric.stopApp(app, origin)),
+      configureIf: (app, ...change) =>
+        this.#run({ app, name: 'Configure' }, () => fabric.configureIf(app, ...change)),
+      stopApp: (app, ...more) =>
+        this.#run({ app, name: 'StopApp' }, () => fabric.stopApp(app, ...more)),
     };
   }
 

@@ -15,8 +15,8 @@ export interface InstanceView {
   readonly app: string;
   readonly node: string;
   readonly instance: string;
-  /** Set for a run of a job, and absent for an instance. */
-  readonly kind?: 'job';
+  /** Set for a run of a job and for a release command, and absent for an instance. */
+  readonly kind?: 'job' | 'release';
   readonly role: InstanceRole;
   readonly state: string;
   readonly pid: number | null;

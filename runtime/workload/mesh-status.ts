@@ -2,6 +2,7 @@
  * The status of a mesh, its apps, and their instances and certificates, as reported to users and
  * scripts.
  */
+import type { RequestView } from '../../machines/workload/requests.ts';
 import type {
   Budget,
   Deployment,
@@ -51,6 +52,8 @@ export interface AppStatus {
   readonly instances: readonly InstanceView[];
   /** Newest first. */
   readonly deployments: readonly Deployment[];
+  /** The commands that have not published their plan yet, oldest first. Absent before 0.6.0. */
+  readonly requests?: readonly RequestView[];
   /** The certificates for the app's hosts. Absent if HTTPS is not configured. */
   readonly certificates?: readonly HostCertificate[];
   /** The last unexpected instance exit on this server since the mesh started. */

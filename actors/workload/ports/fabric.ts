@@ -8,6 +8,7 @@ import type {
   DataHome,
   Deployment,
   Endpoint,
+  HostClaim,
   AgentCapacity,
   AgentRecord,
   Origin,
@@ -19,6 +20,7 @@ import type {
   SlotReport,
   Ties,
 } from '../../../machines/workload/plan.ts';
+import type { Admission, OpenRequest, ReleaseClaim } from '../../../machines/workload/requests.ts';
 
 export type Unsubscribe = () => void;
 
@@ -29,6 +31,27 @@ export interface AppView {
   readonly deployments: readonly Deployment[];
   readonly assignments: readonly Assignment[];
   readonly reports: readonly SlotReport[];
+}
+
+/** The condition of a write. */
+export interface Condition {
+  /** The ID of an open request, which the write closes. Default: the write has no request. */
+  readonly id?: string;
+  /** What `Fabric.basis` returned before the draft. Default: the write depends on no draft. */
+  readonly basis?: string;
+  /** Stops the app again in the same transaction, so that nothing starts. Default: false. */
+  readonly staysStopped?: boolean;
+}
+
+/** Why a conditional write has changed nothing. */
+export type NotAdmitted = Exclude<Admission, 'admitted'>;
+
+/** What an app has once its unfinished version is cancelled. */
+export interface Settled extends Pick<Plan, 'min' | 'max' | 'strategy'> {
+  /** The history entry of its version. Undefined if it has had no other version. */
+  readonly base: Deployment | undefined;
+  readonly hosts: readonly HostClaim[];
+  readonly configuration: Configuration;
 }
 
 /**
@@ -58,12 +81,19 @@ export interface Fabric {
    * whose details name the limit.
    */
   publishPlan(request: PlanRequest): Promise<Plan>;
+  /** Like `publishPlan`, if the condition holds. A deployment cancels the earlier ones. */
+  publishIf(request: PlanRequest, condition: Condition): Promise<Plan | NotAdmitted>;
+  /** A text that changes whenever the plans, settings or budget of an app or its processes do. */
+  basis(app: string): Promise<string>;
+  /** Null unless the deployment of a version is unfinished. */
+  settled(app: string): Promise<Settled | null>;
   /**
    * Publishes a generation with no instances, marks any pending deployment `stopped`, and records
-   * `origin` in the history. Idempotent: a stopped app keeps its generation. Rejects with
-   * MESH_ERR_FABRIC_UNKNOWN_APP.
+   * `origin` in the history. An unfinished version is cancelled, and adjustments are kept. It
+   * overtakes all open requests, or those before the one that it is a `stepOf`. Idempotent: a
+   * stopped app keeps its generation. Rejects with MESH_ERR_FABRIC_UNKNOWN_APP.
    */
-  stopApp(app: string, origin?: Origin): Promise<Plan>;
+  stopApp(app: string, origin?: Origin, stepOf?: string): Promise<Plan>;
   /**
    * Deletes the app's plan, budget and history. Idempotent. Rejects with
    * MESH_ERR_FABRIC_APP_RUNNING while instances are recorded. With `keepsSettings` (default:
@@ -81,6 +111,29 @@ export interface Fabric {
    * at the next start. Rejects with MESH_ERR_FABRIC_INVALID when removing a name that is not set.
    */
   configure(app: string, change: ConfigurationChange): Promise<Plan | null>;
+  configureIf(
+    app: string,
+    change: ConfigurationChange,
+    condition: Condition,
+  ): Promise<Plan | null | NotAdmitted>;
+
+  /** Oldest first. The rules are in `machines/workload/requests.ts`. */
+  requests(app: string): Promise<readonly OpenRequest[]>;
+  appsWithRequests(): Promise<readonly string[]>;
+  /** Opens it for all apps at once. Resolves to false if it is a step of a request that was cancelled. */
+  openRequest(apps: readonly string[], request: OpenRequest): Promise<boolean>;
+  /** Whether a request may go on. With `claim`, it then holds the app's only release command. */
+  admit(
+    app: string,
+    condition: Condition & { id: string },
+    claim?: ReleaseClaim,
+  ): Promise<Admission>;
+  /**
+   * Idempotent. If the request has a claim, `failure` becomes a history entry. While a deployment is
+   * pending, the request stays open with its failure, and the call has to be repeated.
+   */
+  closeRequest(app: string, id: string, failure?: Reason): Promise<void>;
+
   /**
    * Reports whether this server is the leader, which runs deployments. A single server is always
    * the leader.

@@ -49,6 +49,7 @@ import {
   agentModel,
   edgeModel,
   instanceModel,
+  requestModel,
   rolloutModel,
 } from './workload-models.ts';
 
@@ -98,7 +99,12 @@ export const machines: {
     requesterModel({ isContinued: true }),
   ),
   responder: withModels(responderMachine, responderModel),
-  rollout: withModels(rolloutMachine, rolloutModel('blue_green'), rolloutModel('stop_first')),
+  rollout: withModels(
+    rolloutMachine,
+    rolloutModel('blue_green'),
+    rolloutModel('stop_first'),
+    requestModel,
+  ),
   stateguard: withModels(stateguardMachine, stateguardModel),
   supervisor: withModels(supervisorMachine, supervisorModel),
   sync: withModels(syncMachine, syncModel),

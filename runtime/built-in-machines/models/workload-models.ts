@@ -182,13 +182,25 @@ const reportOf = (ordinal: number, state: SlotState): SlotReport => ({
   updatedAtMs: 0,
 });
 
-const seen = (permissions: Permission[], states: SlotState[]): RolloutEvent => ({
+const seen = (permissions: Permission[], states: SlotState[], isAhead = false): RolloutEvent => ({
   type: 'slots.changed',
+  ...(isAhead && { isAhead }),
   assignments: permissions.map((permission, ordinal) => assignment({ ordinal, permission })),
   reports: states.map((state, ordinal) => reportOf(ordinal, state)),
 });
 
 const ENDINGS = ['succeeded', 'reverted', 'failed', 'superseded', 'stopped'] as const;
+
+/** A command, until it has published its plan. */
+export const requestModel: ModelOptions<typeof rolloutMachine> = {
+  input: { app: 'hello', generation: 0, strategy: 'blue_green', stableMs: 0, request: 'a1' },
+  samples: [{ type: 'mesh.stop' }],
+  outputs: {
+    awaitTurn: ['release', 'publish', 'draft'],
+    publishPlan: ['end', 'draft'],
+    recordFailure: ['failed', 'superseded'],
+  },
+};
 
 /** A deployment over two slots. */
 export const rolloutModel = (strategy: Strategy): ModelOptions<typeof rolloutMachine> => ({
@@ -199,6 +211,7 @@ export const rolloutModel = (strategy: Strategy): ModelOptions<typeof rolloutMac
     seen(['launch', 'launch'], ['candidate_ready', 'failed']),
     seen(['serve', 'serve'], ['serving', 'candidate_ready']),
     seen(['serve', 'serve'], ['serving', 'serving']),
+    seen(['serve', 'serve'], ['serving', 'serving'], true),
     seen(['serve', 'serve'], ['serving', 'backing_off']),
     seen(['serve', 'hold'], ['serving', 'pending']),
     seen(['hold', 'hold'], ['pending', 'pending']),
@@ -207,8 +220,9 @@ export const rolloutModel = (strategy: Strategy): ModelOptions<typeof rolloutMac
     { type: 'mesh.stop' },
   ],
   outputs: { endDeployment: ENDINGS },
-  serialize: ({ assignments, reports, isSeen }) => [
+  serialize: ({ assignments, reports, isSeen, isAhead }) => [
     isSeen,
+    isAhead === true,
     assignments.map(({ permission }) => permission),
     reports.map(({ state }) => state),
   ],

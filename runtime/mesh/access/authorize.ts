@@ -43,6 +43,7 @@ export const RULES = {
   actors: 'administrator',
   differingSecrets: 'administrator',
   remove: 'administrator',
+  openRequest: 'administrator',
   copyData: 'administrator',
   describeData: 'administrator',
   importData: 'administrator',

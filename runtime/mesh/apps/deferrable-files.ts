@@ -4,13 +4,15 @@ import type { SporeFilesOnDisk } from '../../workload/spore/spore-files.fs.ts';
 export interface DeferrableFiles extends SporeFilesOnDisk, AsyncDisposable {
   /** No process is prepared, and the mesh does not close, until `cleared` resolves. */
   deferUntil(cleared: Promise<void>): void;
+  isDeferring(): boolean;
 }
 
 export function deferrable(files: SporeFilesOnDisk): DeferrableFiles {
   let gate: Promise<void> | undefined;
   return {
     ...files,
-    deferUntil: (cleared) => void (gate = cleared),
+    deferUntil: (cleared) => void (gate = cleared.then(() => (gate = undefined))),
+    isDeferring: () => gate !== undefined,
     async prepare(record, signal) {
       await gate;
       signal.throwIfAborted();

@@ -1,10 +1,11 @@
 /** The commands that change apps. Each publishes a plan, which the agents then carry out. */
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import compare from 'semver/functions/compare.js';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
-import type { AppView } from '../../../actors/workload/ports/fabric.ts';
+import type { AppView, Settled } from '../../../actors/workload/ports/fabric.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { isDigest, isName, type Digest } from '../../../machines/kernel/ids.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
@@ -21,6 +22,14 @@ import type {
 } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
 import { manifestFor } from '../../../machines/workload/related-apps.ts';
+import { claimOf, isDeploying, type OpenRequest } from '../../../machines/workload/requests.ts';
+import {
+  carrierOf,
+  hasChange,
+  isKeptByStop,
+  setsVersion,
+  wasReleased,
+} from '../../../machines/workload/unfinished.ts';
 import { limitsOf } from '../../../machines/workload/resource-limits.schema.ts';
 import { forgetAnnouncement } from '../../workload/actor-files.fs.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
@@ -38,7 +47,10 @@ import type {
   MeshControl,
   RunRequest,
   ScaleRequest,
+  StepOrigin,
+  StepsRequest,
 } from '../control/mesh-control.ts';
+import { QUEUE_TIMEOUT_MS } from '../control/operations.ts';
 import { refuseWithoutData } from '../data/data-guards.ts';
 import { journalWarnings, rescueDatabases } from '../data/rescue.ts';
 import { serverForVolume } from '../servers/drained.ts';
@@ -48,6 +60,14 @@ import { release } from '../jobs/one-offs.ts';
 import { authorizeChange, type NextVersion } from './authorize-change.ts';
 import { refuseOpening, trustWarnings } from './gate-guard.ts';
 import { pruneVersions } from './orphans.ts';
+import {
+  busyError,
+  overtakenError,
+  QUEUE_POLL_MS,
+  type Checked,
+  type Command,
+  type Ready,
+} from './requests.ts';
 import { refuseDashboardHost } from '../login/dashboard-host.ts';
 import { packageOfProcess, processesFor, processesOf, tiesFor, twinOf } from './processes.ts';
 
@@ -77,7 +97,8 @@ export const appCommands = (mesh: MeshParts) =>
     settings: (...request) => settingsOf(mesh, ...request),
     differingSecrets: (...request) => differingSecrets(mesh, ...request),
     follow: (...request) => followDeployment(mesh, ...request),
-    stopApp: (app, origin) => mesh.fabric.stopApp(app, origin),
+    stopApp: (...request) => stopApp(mesh, ...request),
+    openRequest: (...request) => openRequest(mesh, ...request),
   }) satisfies Partial<MeshControl>;
 
 async function setBudget(
@@ -96,7 +117,17 @@ async function planOf({ fabric }: MeshParts, app: string): Promise<Plan> {
 }
 
 type Draft = Omit<PlanRequest, 'version' | 'nutrients'>;
-type Counts = RunRequest['processes'] | null;
+
+interface Drafted {
+  readonly request: Draft;
+  /** The instance count of each process type. Null leaves the processes untouched. */
+  readonly counts?: RunRequest['processes'] | null;
+  /** True if it replaces an unfinished version. */
+  readonly cancelsUnfinished?: boolean;
+  readonly staysStopped?: boolean;
+}
+
+type Sender = Omit<Command<Plan>, 'check'>;
 
 interface Candidate extends NextVersion {
   readonly request: Draft;
@@ -122,66 +153,108 @@ const PREFLIGHT_CHECKS: Record<string, (mesh: MeshParts, next: Candidate) => unk
 
 /**
  * Publishes a plan for a stored spore, taking the version and resource limits from its manifest.
- * `counts` sets the instance count of each process type; null leaves the processes untouched.
+ * `draft` is called again whenever the app has changed since its last call.
  */
-const publish = (mesh: MeshParts, request: Draft, counts?: Counts): Promise<Plan> =>
-  mesh.packages.whileStarting(request.digest, () => checkAndPublish(mesh, request, counts));
+function publish(
+  mesh: MeshParts,
+  sender: Sender,
+  draft: (id: string) => Promise<Drafted>,
+): Promise<Plan> {
+  const release: Release = {};
+  const published: Promise<Plan> = mesh.requests.carryOut<Plan>({
+    ...sender,
+    async check(id) {
+      const drafted = await draft(id);
+      // The caller of `publish` gets the error.
+      mesh.packages.whileStarting(drafted.request.digest, () => published).catch(() => undefined);
+      return check(mesh, sender, drafted, release);
+    },
+  });
+  return published;
+}
 
-async function checkAndPublish(mesh: MeshParts, request: Draft, counts: Counts): Promise<Plan> {
+/** The result of a command's release command, which outlasts a stale draft. */
+interface Release {
+  output?: readonly string[] | undefined;
+}
+
+async function check(
+  mesh: MeshParts,
+  { kind }: Sender,
+  { request, counts, cancelsUnfinished, staysStopped = false }: Drafted,
+  released: Release,
+): Promise<Checked<Plan>> {
   const { fabric, repo, ports } = mesh;
-  const packed = await repo.manifest(request.digest);
+  const { app, digest } = request;
+  const packed = await repo.manifest(digest);
   const ties = await tiesFor(mesh, request, packed);
-  const manifest = manifestFor(request.app, packed, ties);
-  const { version, nutrients } = manifest;
+  const manifest = manifestFor(app, packed, ties);
   const others =
     counts === null || ties.partOf !== undefined
       ? undefined
-      : await processesFor(mesh, request.app, manifest, counts);
-  const apps = [request, ...(others?.processes ?? [])].map(({ app }) => app);
+      : await processesFor(mesh, app, manifest, counts, cancelsUnfinished);
+  const apps = [request, ...(others?.processes ?? [])].map((one) => one.app);
 
   // Access can be revoked at any time, so it is checked before, during and after the slow steps.
   const authorized = () => authorizeChange(mesh, request, { manifest, ties, apps });
   await authorized();
-  const settings = request.configuration ?? (await fabric.configuration(request.app));
-  for (const check of Object.values(PREFLIGHT_CHECKS))
-    await check(mesh, { request, manifest, ties, apps, settings });
+  const settings = request.configuration ?? (await fabric.configuration(app));
+  for (const preflight of Object.values(PREFLIGHT_CHECKS))
+    await preflight(mesh, { request, manifest, ties, apps, settings });
 
-  const rescued = await rescueDatabases(mesh, request.app, { digest: request.digest, manifest });
-  // A database moves to the volume after its instance has stopped, and before the release command.
-  const isCarrying = rescued.carriedOn !== undefined;
-  const dataOn =
-    rescued.carriedOn ?? (manifest.data === true ? await serverForVolume(mesh) : undefined);
+  async function rescue(): Promise<Ready<Plan>> {
+    const rescued = await rescueDatabases(mesh, app, { digest, manifest });
+    // A database moves to the volume after its instance has stopped, and before the release command.
+    const isCarrying = rescued.carriedOn !== undefined;
+    const dataOn =
+      rescued.carriedOn ?? (manifest.data === true ? await serverForVolume(mesh) : undefined);
+    const { cpu_milli: cpuMilli, memory_mb: memoryMb } = manifest.nutrients;
+    const next: PlanRequest = {
+      ...request,
+      ...(isCarrying && { strategy: 'stop_first' }),
+      ties,
+      ...(others && { processes: others.processes }),
+      ...(dataOn && { dataOn }),
+      version: manifest.version,
+      nutrients: { cpuMilli, memoryMb },
+    };
 
-  let releaseOutput: readonly string[] | undefined;
-  if (manifest.release && !isCarrying) {
-    using access = watchAccess(mesh.clock, authorized);
-    const next = { ...request, version, ...(dataOn && { dataOn }) };
-    releaseOutput = await release(mesh, next, manifest.release, settings, access.signal);
+    const command = !isCarrying && (await needsRelease(mesh, kind, request)) && manifest.release;
+    const run = async (words: readonly string[]): Promise<void> => {
+      using access = watchAccess(mesh.clock, authorized);
+      released.output = await release(mesh, next, words, settings, access.signal);
+    };
+    return {
+      ...(command && { release: { claim: claimOf(next), run: () => run(command) } }),
+      async publish(condition) {
+        const unfinished = await unfinishedVolume(mesh, app, manifest);
+        await authorized();
+        const plan = await fabric.publishIf(next, { ...condition, staysStopped });
+        if (typeof plan === 'string') return plan;
+        await pruneVersions(mesh, app).catch((error: unknown) =>
+          ports.warn('removing the files of old versions', error),
+        );
+        const warnings = [...rescued.warnings, ...(others?.warnings ?? []), ...unfinished];
+        if (counts !== null) warnings.push(...trustWarnings(mesh, app, manifest));
+        return {
+          ...plan,
+          ...(warnings.length > 0 && { warnings }),
+          ...(released.output && { releaseOutput: released.output }),
+        };
+      },
+    };
   }
-  const unfinished = await unfinishedVolume(mesh, request.app, manifest);
+  return { rescue };
+}
 
-  // Another deployment may have added a gate while the release command ran.
-  if (releaseOutput) await refuseOpening(mesh, request, manifest);
-  await authorized();
-  const plan = await fabric.publishPlan({
-    ...request,
-    ...(isCarrying && { strategy: 'stop_first' }),
-    ties,
-    ...(others && { processes: others.processes }),
-    ...(dataOn && { dataOn }),
-    version,
-    nutrients: { cpuMilli: nutrients.cpu_milli, memoryMb: nutrients.memory_mb },
-  });
-  await pruneVersions(mesh, request.app).catch((error: unknown) =>
-    ports.warn('removing the files of old versions', error),
-  );
-  const warnings = [...rescued.warnings, ...(others?.warnings ?? []), ...unfinished];
-  if (counts !== null) warnings.push(...trustWarnings(mesh, request.app, manifest));
-  return {
-    ...plan,
-    ...(warnings.length > 0 && { warnings }),
-    ...(releaseOutput && { releaseOutput }),
-  };
+/**
+ * A deployment repeats the release command of a version whose rollout has failed. An adjustment
+ * never repeats one that has succeeded.
+ */
+async function needsRelease({ fabric }: MeshParts, kind: Sender['kind'], { app, digest }: Draft) {
+  const history = await fabric.history(app);
+  const isCurrent = ({ outcome }: Deployment) => outcome === 'succeeded' || outcome === 'pending';
+  return !wasReleased(kind === 'adjustment' ? history : history.filter(isCurrent), digest);
 }
 
 /** A database that was stopped during its first start takes its half-written volume for complete. */
@@ -210,25 +283,40 @@ const missingSettings = (app: string, names: readonly string[]): Error =>
     details: { app, missing: names },
   });
 
+/** The `configuration` of a draft. It is left out if it is the current one, because it replaces the instances. */
+async function ifChanged({ fabric }: MeshParts, app: string, configuration: Configuration) {
+  const now = (await fabric.configuration(app)) ?? NO_SETTINGS;
+  return isDeepStrictEqual(configuration, now) ? {} : { configuration };
+}
+
 /**
  * Builds the configuration for a deployment. Variables set for a single run are dropped at the next
  * one.
  */
 async function configurationOf(
-  { fabric }: MeshParts,
+  mesh: MeshParts,
   { app, env, variables }: RunRequest,
+  settled: Settled | null,
 ): Promise<Pick<PlanRequest, 'configuration'>> {
-  const { once, ...stored } = (await fabric.configuration(app)) ?? { env: {}, secrets: {} };
-  const isChanged = variables !== undefined && !isDeepStrictEqual({ ...variables }, stored.env);
-  if (env === undefined && once === undefined && !isChanged) return {};
-  return { configuration: { ...stored, env: variables ?? stored.env, ...(env && { once: env }) } };
+  const { once: _dropped, ...stored } =
+    settled?.configuration ?? (await mesh.fabric.configuration(app)) ?? NO_SETTINGS;
+  const configuration = { ...stored, env: { ...(variables ?? stored.env) } };
+  return env
+    ? { configuration: { ...configuration, once: env } }
+    : ifChanged(mesh, app, configuration);
 }
 
 /** Changes environment variables and secrets; see `Fabric.configure`. */
-async function configureApp(
+async function configureApp(mesh: MeshParts, request: ConfigureRequest): Promise<Plan | undefined> {
+  const { app, origin } = request;
+  const check = () => checkSettings(mesh, request);
+  return (await mesh.requests.carryOut({ app, kind: 'adjustment', origin, check })) ?? undefined;
+}
+
+async function checkSettings(
   mesh: MeshParts,
   { app, env = {}, secrets: given = {}, asFiles, remove = [], origin }: ConfigureRequest,
-): Promise<Plan | undefined> {
+): Promise<Checked<Plan | null>> {
   const { fabric, repo, secrets } = mesh;
   const plan = await fabric.plan(app);
   const { needs = [] } = plan?.intent === 'run' ? await repo.manifest(plan.digest) : {};
@@ -238,10 +326,20 @@ async function configureApp(
   for (const [name, value] of Object.entries(given))
     sealed[name] = await secrets.seal(value, asFiles);
   const change = { env, secrets: sealed, remove, ...(origin && { origin }) };
-  const { warnings } = await rescueDatabases(mesh, app);
-  await authorizeChange(mesh, { app, ...(origin && { origin }) });
-  const next = await fabric.configure(app, change);
-  return next === null ? undefined : { ...next, ...(warnings.length > 0 && { warnings }) };
+  return {
+    isUnconditional: remove.length === 0,
+    async rescue() {
+      const { warnings } = await rescueDatabases(mesh, app);
+      return {
+        async publish(condition) {
+          await authorizeChange(mesh, { app, ...(origin && { origin }) });
+          const next = await fabric.configureIf(app, change, condition);
+          if (next === null || typeof next === 'string') return next;
+          return { ...next, ...(warnings.length > 0 && { warnings }) };
+        },
+      };
+    },
+  };
 }
 
 async function settingsOf(
@@ -284,18 +382,29 @@ const noCoordinator = (app: string, digest: string): Error =>
     { details: { app, digest } },
   );
 
-async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
+async function runApp(mesh: MeshParts, request: RunRequest, signal?: AbortSignal): Promise<Plan> {
+  const { app, digest, origin } = request;
   refuseDashboardHost(mesh, request.hosts);
-  const target = await resolvePackage(mesh, request);
-  await assertDeployable(mesh, request, target);
+  if (!isName(app) || !isDigest(digest))
+    throw fabricError(
+      'MESH_ERR_FABRIC_INVALID',
+      `Cannot deploy ${app}: an app name must consist of lower-case letters, digits and hyphens, and a digest must be 64 hex digits.`,
+      { details: { app, digest } },
+    );
 
-  const last = await mesh.fabric.plan(request.app);
-  const draft = await draftPlan(mesh, request, target, last);
-  const twin = last === null ? await twinOf(mesh, target.manifest) : undefined;
+  let found: { manifest: SporeManifest; twin: Plan | undefined } | undefined;
+  const sender = { app, kind: 'deployment', origin, isPatient: true, signal } as const;
+  const published = await publish(mesh, sender, async () => {
+    const target = await resolvePackage(mesh, request, digest);
+    await assertDeployable(mesh, request, target);
+    const last = await mesh.fabric.plan(app);
+    const { manifest } = target;
+    found = { manifest, twin: last === null ? await twinOf(mesh, manifest) : undefined };
+    return draftPlan(mesh, request, target, last);
+  });
 
-  const published = await publish(mesh, draft, request.processes);
-  const plan = withBudgetWarning(published, request, target.manifest);
-  return twin ? retireTwin(mesh, request, plan, twin) : plan;
+  const plan = found ? withBudgetWarning(published, request, found.manifest) : published;
+  return found?.twin ? retireTwin(mesh, request, plan, found.twin) : plan;
 }
 
 interface ResolvedPackage {
@@ -304,15 +413,12 @@ interface ResolvedPackage {
   readonly manifest: SporeManifest;
 }
 
-async function resolvePackage(mesh: MeshParts, request: RunRequest): Promise<ResolvedPackage> {
-  const { app, digest: requested } = request;
-  if (!isName(app) || !isDigest(requested))
-    throw fabricError(
-      'MESH_ERR_FABRIC_INVALID',
-      `Cannot deploy ${app}: an app name must consist of lower-case letters, digits and hyphens, and a digest must be 64 hex digits.`,
-      { details: { app, digest: requested } },
-    );
-
+async function resolvePackage(
+  mesh: MeshParts,
+  request: RunRequest,
+  requested: Digest,
+): Promise<ResolvedPackage> {
+  const { app } = request;
   const parentDigest =
     request.anyName === true ? undefined : await packageOfProcess(mesh, app, requested);
   const digest = parentDigest ?? requested;
@@ -346,20 +452,25 @@ async function assertDeployable(
     );
 }
 
-/** Fills in what the request leaves open from the manifest and the app's last plan. */
+/**
+ * Fills in what the request leaves open from the manifest and the app's last plan. Nothing is taken
+ * from an unfinished deployment of another version.
+ */
 async function draftPlan(
   mesh: MeshParts,
   request: RunRequest,
   { digest, manifest }: ResolvedPackage,
-  last: Plan | null,
-) {
-  const { app, hosts, origin } = request;
+  plan: Plan | null,
+): Promise<Drafted> {
+  const { app, origin } = request;
+  const settled = plan?.digest === digest ? null : await mesh.fabric.settled(app);
+  const [last, hosts] = [settled ?? plan, request.hosts ?? settled?.hosts];
   const { app: _, ...lastBudget } = (await mesh.fabric.budget(app)) ?? { app, ...NO_LIMITS };
   const defaultStrategy = isSingleton(manifest) ? 'stop_first' : (last?.strategy ?? 'blue_green');
   // A job has no long-running instances.
   const range = manifest.schedule === undefined ? rangeOf(request, last) : { min: 0, max: 0 };
 
-  return {
+  const draft: Draft = {
     app,
     digest,
     ...range,
@@ -367,9 +478,10 @@ async function draftPlan(
     budget: { ...lastBudget, ...request.budget },
     ...(request.restart === true && { restart: true }),
     ...(hosts && { hosts, ...(request.takesHosts === true && { takesHosts: true }) }),
-    ...(await configurationOf(mesh, request)),
+    ...(await configurationOf(mesh, request, settled)),
     ...(origin && { origin }),
   };
+  return { request: draft, counts: request.processes, cancelsUnfinished: settled !== null };
 }
 
 /** Two instances cannot run side by side if they write the same files or bind the same port. */
@@ -398,7 +510,11 @@ async function retireTwin(
     );
 
   // The user may change the parent app, but need not have access to the process by its own name.
-  const { userSince: _since, ...author }: UserOrigin = request.origin ?? {};
+  const {
+    userSince: _since,
+    request: _id,
+    ...author
+  }: UserOrigin & StepOrigin = request.origin ?? {};
   await scaleApp(mesh, {
     app: twin.app,
     min: 0,
@@ -491,16 +607,66 @@ const nameMismatch = (app: string, digest: string, name: string): Error =>
     { details: { app, digest, name } },
   );
 
-async function scaleApp(mesh: MeshParts, { app, min, max, origin }: ScaleRequest): Promise<Plan> {
-  const { digest, strategy, intent } = await planOf(mesh, app);
-  const what = { app, digest, min, max, strategy, ...(origin && { origin }) };
-  return publish(mesh, what, intent === 'run' ? null : undefined);
+function scaleApp(mesh: MeshParts, { app, min, max, origin }: ScaleRequest): Promise<Plan> {
+  return publish(mesh, { app, kind: 'adjustment', origin }, async () => {
+    const { digest, strategy, intent } = await planOf(mesh, app);
+    const request = { app, digest, min, max, strategy, ...(origin && { origin }) };
+    return { request, ...(intent === 'run' && { counts: null }) };
+  });
 }
 
-async function restartApp(mesh: MeshParts, app: string, origin?: Origin): Promise<Plan> {
-  const { digest, strategy, min, max } = await planOf(mesh, app);
-  const what = { app, digest, min, max, strategy, restart: true };
-  return publish(mesh, { ...what, ...(origin && { origin }) });
+function restartApp(mesh: MeshParts, app: string, origin?: Origin): Promise<Plan> {
+  return publish(mesh, { app, kind: 'adjustment', origin }, async () => {
+    const { digest, strategy, min, max } = await planOf(mesh, app);
+    return {
+      request: { app, digest, min, max, strategy, restart: true, ...(origin && { origin }) },
+    };
+  });
+}
+
+async function stopApp({ fabric }: MeshParts, app: string, origin?: StepOrigin): Promise<Plan> {
+  const { request } = origin ?? {};
+  const isOpen = ({ id, fate }: OpenRequest): boolean => id === request && fate !== 'cancelled';
+  if (request !== undefined && !(await fabric.requests(app)).some(isOpen))
+    throw overtakenError(app);
+  return fabric.stopApp(app, origin, request);
+}
+
+/** Implements `MeshControl.openRequest`. */
+async function* openRequest(
+  mesh: MeshParts,
+  { apps, kind, origin }: StepsRequest,
+  signal: AbortSignal = new AbortController().signal,
+) {
+  await using request = await mesh.requests.open(apps, kind, origin);
+  const step = { ...origin, request: request.id };
+  for (const app of kind === 'adjustment' ? [] : apps) {
+    await request.awaitTurn(app, { signal });
+    if (kind === 'data') await untilSettled(mesh, app, signal);
+    else await cancelUnfinished(mesh, app, step);
+  }
+  yield { id: request.id };
+  if (!signal.aborted) await once(signal, 'abort');
+}
+
+async function untilSettled({ fabric, clock }: MeshParts, app: string, signal: AbortSignal) {
+  const deadlineMs = clock.monotonicNow() + QUEUE_TIMEOUT_MS;
+  while (!signal.aborted && (await fabric.settled(app)) !== null) {
+    if (clock.monotonicNow() > deadlineMs) throw busyError(app, 'is being deployed');
+    await pause(clock, QUEUE_POLL_MS, signal);
+  }
+}
+
+/** Returns an app to the version that it had before its unfinished deployment. */
+async function cancelUnfinished(mesh: MeshParts, app: string, origin: StepOrigin): Promise<void> {
+  const settled = await mesh.fabric.settled(app);
+  if (settled === null || (await planOf(mesh, app)).ties?.partOf !== undefined) return;
+  const { base } = settled;
+  if (base === undefined || base.outcome === 'stopped') await stopApp(mesh, app, origin);
+  else
+    await publish(mesh, { app, kind: 'rollback', origin }, () =>
+      draftReturn(mesh, app, base, origin),
+    );
 }
 
 const NO_SETTINGS: Configuration = { env: {}, secrets: {} };
@@ -549,13 +715,75 @@ function withRunVariablesOf(
   return restored.length === 0 ? stored : { ...stored, once: Object.fromEntries(restored) };
 }
 
-async function rollbackApp(
+function rollbackApp(
   mesh: MeshParts,
   app: string,
   generation?: number,
   withSettings = false,
   origin?: Origin,
 ): Promise<Plan> {
+  return publish(mesh, { app, kind: 'rollback', origin }, (id) =>
+    draftRollback(mesh, { app, id, generation, withSettings, origin }),
+  );
+}
+
+interface RollbackRequest {
+  readonly app: string;
+  readonly id: string;
+  readonly generation: number | undefined;
+  readonly withSettings: boolean;
+  readonly origin: Origin | undefined;
+}
+
+/** The entry of the version that runs, if a `run` or `apply` before the request `id` is unfinished. */
+async function beforeUnfinished({ fabric }: MeshParts, app: string, id: string) {
+  const [settled, history] = [await fabric.settled(app), await fabric.history(app)];
+  const isGood = ({ outcome }: Deployment): boolean => outcome === 'succeeded';
+  if (settled !== null) {
+    // A second rollback goes further back, as it would after the first one.
+    if (hasChange(history.find(setsVersion) ?? {}, 'rollback')) return undefined;
+    return history.find((one) => isGood(one) && one.generation <= (settled.base?.generation ?? 0));
+  }
+  const all = await fabric.requests(app);
+  const earlier = all.slice(
+    0,
+    all.findIndex((one) => one.id === id),
+  );
+  return earlier.some((one) => isDeploying(one) && one.kind !== 'rollback')
+    ? history.find(isGood)
+    : undefined;
+}
+
+/** Drafts the version of an earlier entry, with the settings that `change` makes of the current ones. */
+async function draftReturn(
+  mesh: MeshParts,
+  app: string,
+  { digest, generation: rollbackTo }: Deployment,
+  origin: Origin | undefined,
+  change?: { readonly of: (now: Configuration) => Configuration; readonly isForced: boolean },
+): Promise<Drafted> {
+  const [plan, settled] = [await planOf(mesh, app), await mesh.fabric.settled(app)];
+  const { min, max, strategy } = settled ?? plan;
+  const now = settled?.configuration ?? (await settingsAt(mesh, app, plan.restart));
+  const configuration = change?.of(now) ?? now;
+  const request: Draft = {
+    app,
+    digest,
+    min,
+    max,
+    strategy,
+    rollbackTo,
+    ...(settled && { hosts: settled.hosts }),
+    ...(change?.isForced ? { configuration } : await ifChanged(mesh, app, configuration)),
+    ...(origin && { origin }),
+  };
+  return { request, cancelsUnfinished: settled !== null };
+}
+
+async function draftRollback(
+  mesh: MeshParts,
+  { app, id, generation, withSettings, origin }: RollbackRequest,
+): Promise<Drafted> {
   const plan = await planOf(mesh, app);
   const partOf = plan.ties?.partOf;
   const refusal = (found: string, hint?: string): Error =>
@@ -568,7 +796,13 @@ async function rollbackApp(
       `it is a process of ${partOf}`,
       `Roll back the whole app: mesh rollback ${partOf}`,
     );
-  const target = await rollbackTarget(mesh, plan, generation, withSettings);
+  const running = generation === undefined ? await beforeUnfinished(mesh, app, id) : undefined;
+  if (running && !withSettings) {
+    const base = (await mesh.fabric.settled(app))?.base;
+    const staysStopped = base ? base.outcome === 'stopped' : plan.intent === 'stop';
+    return { ...(await draftReturn(mesh, app, running, origin)), staysStopped };
+  }
+  const target = running ?? (await rollbackTarget(mesh, plan, generation, withSettings));
   if (target === undefined && generation !== undefined)
     throw refusal(`generation ${generation} did not succeed or does not exist`);
   if (target === undefined)
@@ -578,21 +812,9 @@ async function rollbackApp(
         ? `To return to a specific generation from \`mesh history ${app}\`, run: mesh rollback ${app} GENERATION`
         : `To undo the last change to its variables and secrets, run: mesh rollback ${app} --settings`,
     );
-  const { min, max, strategy } = plan;
-  const { digest, generation: rollbackTo, restart } = target;
-  const then = await settingsAt(mesh, app, restart);
-  const now = await settingsAt(mesh, app, plan.restart);
-  const configuration = withRunVariablesOf(then, withSettings ? then : now);
-  return publish(mesh, {
-    app,
-    digest,
-    min,
-    max,
-    strategy,
-    rollbackTo,
-    ...((withSettings || !isDeepStrictEqual(configuration, now)) && { configuration }),
-    ...(origin && { origin }),
-  });
+  const then = await settingsAt(mesh, app, target.restart);
+  const of = (now: Configuration) => withRunVariablesOf(then, withSettings ? then : now);
+  return draftReturn(mesh, app, target, origin, { of, isForced: withSettings });
 }
 
 /**
@@ -604,15 +826,26 @@ export async function removeApp(
   app: string,
   withData = false,
   keepsSettings = false,
+  origin?: Origin,
 ): Promise<void> {
   const { fabric, clock, ports, paths, servers } = mesh;
-  const plan = await fabric.plan(app);
-  const home = (await fabric.dataHomes()).find((one) => one.app === app);
-  const hasData = isName(app) && (home !== undefined || existsSync(join(paths.data, app)));
-  if (plan === null && !(withData && hasData)) throw unknownApp(app);
-  const processes = (await processesOf(mesh, app)).map((one) => one.app);
-  if (withData) await refuseSharedData(mesh, app, [app, ...processes]);
-  if (plan !== null) await fabric.stopApp(app);
+  const isDeployed = (await fabric.requests(app)).some(isDeploying);
+  const find = async () => {
+    const plan = await fabric.plan(app);
+    const home = (await fabric.dataHomes()).find((one) => one.app === app);
+    const hasData = home !== undefined || existsSync(join(paths.data, app));
+    if (plan === null && !isDeployed && !(withData && hasData)) throw unknownApp(app);
+    const processes = (await processesOf(mesh, app)).map((one) => one.app);
+    if (withData) await refuseSharedData(mesh, app, [app, ...processes]);
+    return { plan, home, processes };
+  };
+  // A removal that is refused cancels nothing.
+  await find();
+  await using request = await mesh.requests.open([app], 'removal', origin);
+  if ((await fabric.plan(app)) !== null) await fabric.stopApp(app, undefined, request.id);
+  await request.awaitTurn(app);
+
+  const { plan, home, processes } = await find();
   await attemptAll(processes, (process) => removeApp(mesh, process));
   const deadline = clock.monotonicNow() + REMOVE_TIMEOUT_MS;
   while ((await instanceRows(mesh, { app, withJobs: true })).length > 0) {
@@ -621,7 +854,8 @@ export async function removeApp(
   }
   // A process keeps its directory if its copy fails, and must not block `--data` for its app.
   if (!withData && plan?.ties?.partOf === undefined) await rescueDatabases(mesh, app);
-  if (plan !== null) await fabric.removeApp(app, keepsSettings);
+  if (plan !== null || (isDeployed && origin === undefined))
+    await fabric.removeApp(app, keepsSettings);
   if (withData && home !== undefined) await fabric.putDataHome(home, null);
   await servers?.claims
     .forget(app)
@@ -715,7 +949,7 @@ async function withWarning(
 
 /**
  * Yields the current progress and then each change, until the deployment finishes. Intermediate
- * states may be skipped.
+ * states may be skipped. If the change lives on in a later generation, that one is followed.
  */
 async function* followDeployment(
   mesh: MeshParts,
@@ -725,25 +959,54 @@ async function* followDeployment(
 ): AsyncGenerator<DeploymentProgress> {
   viewOf(mesh, app);
   let wake = Promise.withResolvers<void>();
-  const processes = (await processesOf(mesh, app)).map((one) => one.app);
-  const stops = [app, ...processes].map((one) => mesh.fabric.watchApp(one, () => wake.resolve()));
+  const stops = new Map<string, () => void>();
   const abort = (): void => wake.resolve();
   signal?.addEventListener('abort', abort, { once: true });
   try {
     while (signal?.aborted !== true) {
+      const processes = (await processesOf(mesh, app)).map((one) => one.app);
+      for (const one of [app, ...processes])
+        if (!stops.has(one))
+          stops.set(
+            one,
+            mesh.fabric.watchApp(one, () => wake.resolve()),
+          );
       wake = Promise.withResolvers<void>();
-      const progress = await progressWith(mesh, app, generation, processes);
-      if (progress === null) return;
-      yield progress.deployment.outcome === 'succeeded'
-        ? await withWarning(mesh, progress)
-        : progress;
-      if (progress.deployment.outcome !== 'pending') return;
+      if (signal?.aborted) return;
+
+      const view = viewOf(mesh, app);
+      const carrier = carrierOf(view.deployments, generation);
+      const progress = carrier && (await progressWith(mesh, view, carrier.generation, processes));
+      if (!progress) return;
+      const { outcome } = progress.deployment;
+      if (outcome === 'succeeded') yield await withWarning(mesh, progress);
+      else
+        yield outcome === 'stopped' ? await afterStop(mesh, view, generation, progress) : progress;
+      if (outcome !== 'pending') return;
       await wake.promise;
     }
   } finally {
-    for (const stop of stops) stop();
+    for (const stop of stops.values()) stop();
     signal?.removeEventListener('abort', abort);
   }
+}
+
+/** A change that a stop has kept has succeeded, although its rollout was ended. */
+async function afterStop(
+  { fabric }: MeshParts,
+  { plan, deployments }: AppView,
+  generation: number,
+  progress: DeploymentProgress,
+): Promise<DeploymentProgress> {
+  const own = deployments.find((one) => one.generation === generation);
+  const requests = await fabric.requests(plan.ties?.partOf ?? plan.app);
+  if (!own || !isKeptByStop(own, plan) || requests.some(({ kind }) => kind === 'removal'))
+    return progress;
+  return {
+    ...progress,
+    deployment: { ...own, outcome: 'succeeded' },
+    warning: `${plan.app} is stopped. The change applies at its next start.`,
+  };
 }
 
 /**
@@ -752,11 +1015,10 @@ async function* followDeployment(
  */
 async function progressWith(
   mesh: MeshParts,
-  app: string,
+  view: AppView,
   generation: number,
   processes: readonly string[],
 ): Promise<DeploymentProgress | null> {
-  const view = viewOf(mesh, app);
   // Read all views synchronously, so that they are consistent.
   const others = processes.flatMap((process) => {
     const seen: (AppView | null)[] = [];

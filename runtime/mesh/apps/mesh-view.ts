@@ -9,6 +9,7 @@ import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { nextRunMs, scheduleOf } from '../../workload/schedule.ts';
 import { stateText } from '../../../supervisor/describe.ts';
 import type { Plan, SlotReport } from '../../../machines/workload/plan.ts';
+import { requestView } from '../../../machines/workload/requests.ts';
 import type { HostCertificate } from '../../edge/tls/acme.ts';
 import type { Https } from '../../edge/tls/https.ts';
 import { keyId } from '../../workload/spore/signing.ts';
@@ -34,7 +35,7 @@ function instanceState({ tree }: MeshParts, { node: agent, instance }: InstanceR
 
 interface RowFilter {
   readonly app?: string;
-  /** Also lists active job runs. Default: false. */
+  /** Also lists active job runs and release commands. Default: false. */
   readonly withJobs?: boolean;
 }
 
@@ -81,7 +82,9 @@ export async function ownInstanceRows(
     since: new Date(record.createdAtMs).toISOString(),
     identity: identityOf(mesh, record),
   }));
-  const runs = withJobs ? mesh.jobRuns.rows(filter.app) : [];
+  const runs = withJobs
+    ? [mesh.jobRuns, mesh.releaseRuns].flatMap((all) => all.rows(filter.app))
+    : [];
   return [...(await Promise.all(rows)), ...runs].toSorted(compareRows);
 }
 
@@ -274,6 +277,7 @@ export async function appStatus(
     ...(serviceAddress !== undefined && { serviceAddress }),
     instances: instances ?? (await instanceRows(mesh, { app })),
     deployments: view.deployments,
+    requests: (await mesh.fabric.requests(app)).map(requestView),
     ...(mesh.https && { certificates: certificatesOf(mesh.https, view.plan) }),
     lastEnd: mesh.instanceEvents.of(app).findLast(({ reason }) => reason !== null) ?? null,
     lastFailure: mesh.routes.routeOf(app)?.failures.last ?? null,

@@ -95,13 +95,14 @@ export async function tiesFor(
 
 /**
  * The processes to deploy with an app, and warnings for the user. `counts` holds instance counts by
- * process name.
+ * process name. With `cancelsUnfinished`, the counts of an unfinished deployment are not inherited.
  */
 export async function processesFor(
   mesh: MeshParts,
   app: string,
   manifest: SporeManifest,
   counts: Readonly<Record<string, number>> = {},
+  cancelsUnfinished = false,
 ): Promise<{ readonly processes: ProcessRequest[]; readonly warnings: string[] }> {
   const names = Object.keys(manifest.processes ?? {});
   const unknown = Object.keys(counts).find((name) => !names.includes(name));
@@ -134,7 +135,10 @@ export async function processesFor(
     if (why !== undefined)
       warnings.push(`${process} is not started: ${why}. To start it: mesh scale ${process} 1`);
     const count = requested ?? (why === undefined ? 1 : 0);
-    const { min, max } = requested === undefined && last ? last : { min: count, max: count };
+    const settled = cancelsUnfinished ? await mesh.fabric.settled(process) : null;
+    const previous = settled?.base ? settled : last;
+    const { min, max } =
+      requested === undefined && previous ? previous : { min: count, max: count };
     const isSingleton = manifest.data === true || SINGLETONS.test(name);
     const strategy = isSingleton ? 'stop_first' : (last?.strategy ?? 'blue_green');
     processes.push({ app: process, min, max, strategy });

@@ -174,6 +174,7 @@ export class CertificateReloader {
   #restart({ app, digest, restart }: InstanceRecord): Promise<boolean> {
     const { fabric, ports } = this.#parts;
     return this.#restartInTurn(async () => {
+      const basis = await fabric.basis(app);
       const [newest] = await fabric.history(app);
       const plan = await fabric.plan(app);
       const isWanted = plan?.intent === 'run' && plan.digest === digest && plan.restart === restart;
@@ -181,8 +182,7 @@ export class CertificateReloader {
       const { version, min, max, strategy, nutrients } = plan;
       const origin = { by: BY_RENEWAL };
       const same = { app, digest, version, min, max, strategy, nutrients };
-      await fabric.publishPlan({ ...same, restart: true, origin });
-      return true;
+      return (await fabric.publishIf({ ...same, restart: true, origin }, { basis })) !== 'stale';
     }).catch((error: unknown) => {
       ports.warn(`restarting ${app} for its new certificate`, error);
       return true;

@@ -39,6 +39,21 @@ import type { NoticeControl } from '../alerts/alert-control.ts';
 import type { PageControl } from '../login/dashboard-control.ts';
 import type { UsageControl } from '../usage/usage-control.ts';
 
+/** With `request`, a change is a step of a request from `openRequest`. That is not stored in the history. */
+export interface StepOrigin extends Origin {
+  readonly request?: string;
+}
+
+export interface StepsRequest {
+  readonly apps: readonly string[];
+  /**
+   * `project` cancels the unfinished deployments of the apps. `data` waits for them, and later ones
+   * wait for it. `adjustment` does neither.
+   */
+  readonly kind: 'project' | 'data' | 'adjustment';
+  readonly origin?: Origin;
+}
+
 export interface RunRequest {
   readonly app: string;
   /** The digest of a published spore. */
@@ -325,7 +340,14 @@ export interface MeshControl
    * deletes its volume. `keepsSettings` keeps its variables and secrets for the next app with that
    * name. Both default to false.
    */
-  remove(app: string, withData?: boolean, keepsSettings?: boolean): Promise<void>;
+  remove(app: string, withData?: boolean, keepsSettings?: boolean, origin?: Origin): Promise<void>;
+  /**
+   * Gives a command of several steps its place among the other commands for these apps. Yields an
+   * ID once it may begin, which each step passes as `origin.request`. After a newer command has
+   * cancelled the request, its steps reject with MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN. The request ends
+   * with the iteration.
+   */
+  openRequest(request: StepsRequest, signal?: AbortSignal): AsyncIterable<{ readonly id: string }>;
   /**
    * Yields the current progress and then every change, until that generation's deployment finishes.
    */

@@ -26,6 +26,10 @@ const RECORD_MS_MAX = 7 * 24 * 60 * 60 * 1_000;
 const TIMEOUT_MS = 30_000;
 /** Long, because a release command may migrate a large database. */
 export const RELEASE_TIMEOUT_MS = 1_800_000;
+/** How long `run` and `remove` wait for the commands before them. */
+export const QUEUE_TIMEOUT_MS = RELEASE_TIMEOUT_MS + 60_000;
+/** The same for the other changes, which must fail before their callers give up. */
+export const SHORT_QUEUE_TIMEOUT_MS = 20_000;
 /** Allows time for the new runtime to read its configuration. */
 const UPGRADE_TIMEOUT_MS = 70_000;
 /** Each of the two programs has its own, shorter timeout. */
@@ -70,6 +74,7 @@ const origin = (z: Z) =>
       isChanged: z.boolean().optional(),
       project: z.string().optional(),
       userSince: z.string().optional(),
+      request: z.string().max(100).optional(),
     })
     .optional();
 
@@ -201,13 +206,25 @@ export const MESH_API: SocketApi<MeshControl> = {
     remove: {
       method: 'DELETE',
       path: '/v1/apps/:app',
-      takes: ['app', 'withData', 'keepsSettings'],
-      timeoutMs: REMOVE_TIMEOUT_MS,
+      takes: ['app', 'withData', 'keepsSettings', 'origin'],
+      timeoutMs: QUEUE_TIMEOUT_MS + REMOVE_TIMEOUT_MS,
       input: (z) =>
         z.strictObject({
           app: app(z),
           withData: z.boolean().optional(),
           keepsSettings: z.boolean().optional(),
+          origin: origin(z),
+        }),
+    },
+    openRequest: {
+      method: 'POST',
+      path: '/v1/requests',
+      timeoutMs: null,
+      input: (z) =>
+        z.strictObject({
+          apps: z.array(app(z)),
+          kind: z.enum(['project', 'data', 'adjustment']),
+          origin: origin(z),
         }),
     },
     follow: {
@@ -234,7 +251,8 @@ export const MESH_API: SocketApi<MeshControl> = {
     run: {
       method: 'PUT',
       path: '/v1/apps/:app',
-      timeoutMs: TIMEOUT_MS + RELEASE_TIMEOUT_MS,
+      timeoutMs: TIMEOUT_MS + QUEUE_TIMEOUT_MS + RELEASE_TIMEOUT_MS,
+      takesSignal: true,
       input: (z) =>
         z
           .strictObject({

@@ -361,7 +361,7 @@ export class AppData {
   }
 
   async #importHere({ app, id, step }: ImportStep): Promise<void> {
-    const { paths, fabric, jobRuns, clock } = this.#mesh;
+    const { paths, fabric, jobRuns, releaseRuns, clock } = this.#mesh;
     const [data, other] = [this.#pathOf(app), this.#pathOf(`.import-${id}`, STAGING_NAME)];
     if (step === 'drop') return removeReplaced(paths.data, id);
     const { execa } = await import('execa');
@@ -372,7 +372,7 @@ export class AppData {
     const users = await usersOf(fabric, app);
     const [running] = [
       ...(await this.#instancesOf(users)),
-      ...users.flatMap((user) => jobRuns.rows(user)),
+      ...users.flatMap((user) => [...jobRuns.rows(user), ...releaseRuns.rows(user)]),
     ];
     if (running !== undefined)
       throw fabricError(

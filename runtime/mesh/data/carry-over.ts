@@ -12,6 +12,7 @@ import type { SporeFiles } from '../../../actors/workload/ports/instance.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { manifestFor } from '../../../machines/workload/related-apps.ts';
+import { claimOf } from '../../../machines/workload/requests.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { instanceFolder } from '../../system/home.ts';
 import { dataError } from '../../workload/data/errors.ts';
@@ -151,8 +152,13 @@ export class CarryOver {
 
     if (this.#progress.releaseOf !== record.digest) return;
     const { release: command } = await mesh.repo.manifest(record.digest);
-    const settings = await mesh.fabric.configuration(this.#app);
-    if (command) await release(mesh, { ...record, app: this.#app }, command, settings, signal);
+    const plan = await mesh.fabric.plan(this.#app);
+    if (command && plan) {
+      await using request = await mesh.requests.open([this.#app], 'adjustment');
+      await request.awaitTurn(this.#app, { claim: claimOf({ ...plan, ...record }), signal });
+      const settings = await mesh.fabric.configuration(this.#app);
+      await release(mesh, { ...record, app: this.#app }, command, settings, signal);
+    }
     this.#progress.releaseOf = null;
     await this.#save();
   }

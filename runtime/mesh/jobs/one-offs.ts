@@ -2,12 +2,11 @@
  * One-off commands: the release command and `mesh exec`. They run in the app's environment, on the
  * server that stores its volume.
  */
-import { once } from 'node:events';
+import { addAbortListener, once } from 'node:events';
 import {
   discardOneOff,
   nameOneOff,
   recordOf,
-  runOneOff,
   specOfOneOff,
   type OneOff,
 } from '../../../actors/workload/app-process.ts';
@@ -27,11 +26,23 @@ import { dataElsewhere } from './server-jobs.ts';
 import { unknownApp } from '../apps/mesh-view.ts';
 
 const RELEASE_LINES_MAX = 200;
+const SEARCHED_LINES_MAX = 1_000;
+
+/** Matches `error: …`, `PG::UndefinedTable: ERROR: …`, `java.sql.SQLException: …` and the like. */
+const ERROR_LINE = /(?:error|exception|fatal|panic)[:\]]|\b(?:ERROR|FATAL) /i;
+
+/** The end of a failed command's output. A stack trace must not push the first error out of it. */
+function failureExcerpt(lines: readonly string[]): readonly string[] {
+  const at = lines.findIndex((line) => ERROR_LINE.test(line));
+  if (at === -1 || at >= lines.length - LOG_TAIL_LINES) return lines.slice(-LOG_TAIL_LINES);
+  const half = LOG_TAIL_LINES / 2;
+  return [...lines.slice(at, at + half), '…', ...lines.slice(1 - half)];
+}
 
 /**
  * Runs the release command once per version, with that version's variables, while the previous
  * version keeps running. Resolves to the end of its output, or undefined if it did not run. Rejects
- * with MESH_ERR_FABRIC_RELEASE, or with the reason of `revoked`, which stops a command that runs on this server.
+ * with MESH_ERR_FABRIC_RELEASE, or with the reason of `revoked`, which stops the command.
  */
 export async function release(
   mesh: MeshParts,
@@ -53,14 +64,22 @@ export async function release(
   const server = isNew ? dataOn : await dataElsewhere(mesh, volume);
   if (server !== undefined && server !== mesh.server) {
     const body = [{ app, digest, version }, command, settings];
-    return callServer(mesh, server, '/release', { body });
+    const stop = (): void => {
+      callServer(mesh, server, '/release-stop', { body: app }).catch((error: unknown) =>
+        ports.warn(`stopping the release command of ${app} on ${server}`, error),
+      );
+    };
+    using _stopping = addAbortListener(revoked, stop);
+    return await callServer<readonly string[] | undefined>(mesh, server, '/release', {
+      body,
+    }).finally(() => revoked.throwIfAborted());
   }
   const restart = (await fabric.plan(app))?.restart ?? 0;
   const [agent = ''] = agents;
   const one: OneOff = { app, digest, version, restart, node: agent, kind: 'release', command };
   const instance = nameOneOff(ports, one);
   const deadline = AbortSignal.any([AbortSignal.timeout(RELEASE_TIMEOUT_MS), revoked]);
-  const { exitCode, signal } = await runOneOff(ports, one, instance, deadline);
+  const { exitCode, signal } = await mesh.releaseRuns.run(ports, one, instance, deadline);
   revoked.throwIfAborted();
   if (exitCode === 0) {
     const lines = await ports.logs.tail(app, instance, RELEASE_LINES_MAX + 1);
@@ -68,12 +87,15 @@ export async function release(
       ? lines.with(0, `(For the earlier lines, run: mesh logs ${app})`)
       : lines;
   }
-  const logTail = await ports.logs.tail(app, instance, LOG_TAIL_LINES);
+  const logTail = failureExcerpt(await ports.logs.tail(app, instance, SEARCHED_LINES_MAX));
   const how = signal === null ? `exited with code ${exitCode}` : `was terminated by ${signal}`;
   throw fabricError(
     'MESH_ERR_FABRIC_RELEASE',
     `The release command of ${app} failed: ${command[0]} ${how}.`,
-    { details: { app, instance, exitCode, signal, logTail } },
+    {
+      hint: `Fix the error above, then deploy again. For its whole output, run: mesh logs ${app}`,
+      details: { app, instance, exitCode, signal, logTail },
+    },
   );
 }
 

@@ -110,6 +110,7 @@ export async function startServerApi(
         return {};
       },
       release: longRoute((args: AfterFirst<Parameters<typeof release>>) => release(parts, ...args)),
+      'release-stop': longRoute((app: string) => parts.releaseRuns.stop(app)),
       // Go through the local control socket, so that the event is authorized and logged like a
       // local command.
       send: longRoute((request: SendRequest) => connectControl(parts.paths.home).send(request)),

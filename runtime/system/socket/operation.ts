@@ -25,6 +25,8 @@ export interface Operation {
    * The timeout, or null for a stream. A stream's method takes an AbortSignal as its last argument.
    */
   readonly timeoutMs: number | null;
+  /** The served method also gets a signal, which aborts when its caller disconnects. Default: false. */
+  readonly takesSignal?: boolean;
   /**
    * Returns the schema for the named arguments. It is a function so that clients do not load zod.
    * Default: no arguments.

@@ -86,7 +86,9 @@ async function respond<Api extends object>(
     await respondWithStream(response, ended, (signal) => call(signal) as AsyncIterable<unknown>);
     return;
   }
-  const work = call() as Promise<unknown>;
+  const left = operation.takesSignal ? new AbortController() : undefined;
+  if (left) response.once('close', () => left.abort());
+  const work = (left ? call(left.signal) : call()) as Promise<unknown>;
   const value = await withDeadline(
     work,
     operation.timeoutMs,

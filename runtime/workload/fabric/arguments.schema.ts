@@ -170,7 +170,7 @@ export const planRequestSchema: z.ZodType<PlanRequest> = processSchema
 const truncateLine = (line: string): string => line.slice(0, LOG_LINE_CHARACTERS_MAX);
 
 /** Not strict, because a rollout passes on reasons from servers that may run a later release. */
-const reasonSchema: z.ZodType<Reason> = z.object({
+export const reasonSchema: z.ZodType<Reason> = z.object({
   code: text,
   message: z.string().transform((message) => message.slice(0, MESSAGE_CHARACTERS_MAX)),
   node: text.exactOptional(),

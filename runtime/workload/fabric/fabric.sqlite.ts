@@ -7,7 +7,13 @@
  * go through `controlPlane` and this file is a replica.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { AppView, Fabric, Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
+import type {
+  AppView,
+  Condition,
+  Fabric,
+  NotAdmitted,
+  Unsubscribe,
+} from '../../../actors/workload/ports/fabric.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { ErrorDetails } from '../../../machines/kernel/coded-error.ts';
 import { changesOf, isDeployedWith } from '../../../machines/workload/changes.ts';
@@ -33,7 +39,6 @@ import {
   type Origin,
   type Outcome,
   type Permission,
-  type Plan,
   type PlanRequest,
   type Reason,
   type Slot,
@@ -41,6 +46,18 @@ import {
   type Strategy,
 } from '../../../machines/workload/plan.ts';
 import { dataNameOf, withParentChanges } from '../../../machines/workload/related-apps.ts';
+import {
+  afterDecision,
+  isDeploying,
+  leavesStopped,
+  type OpenRequest,
+  type ReleaseClaim,
+} from '../../../machines/workload/requests.ts';
+import {
+  stopInEffect,
+  wasReleased,
+  withoutUnfinishedVersion,
+} from '../../../machines/workload/unfinished.ts';
 import type { EtcdControlPlane } from './control-plane.etcd.ts';
 import * as schema from './arguments.schema.ts';
 import { checked } from './arguments.schema.ts';
@@ -49,6 +66,16 @@ import { HistoryCache } from './history-cache.ts';
 import { SLOTS_MAX } from './limits.ts';
 import * as rows from './records.ts';
 import type { DeploymentRow, PlanRow } from './records.ts';
+import {
+  admissionOf,
+  admit,
+  appsWithRequests,
+  basisOf,
+  openRequest,
+  parentOf,
+  putRequests,
+  requestsOf,
+} from './request-rows.ts';
 import { TOPICS, Watches, type Topic } from './watches.ts';
 
 export interface FabricOptions {
@@ -136,11 +163,58 @@ class SqliteFabric implements Fabric {
     return rows.asPlan(await this.#decide(PLACING, (db) => publishApp(db, valid, nowMs)));
   };
 
-  stopApp = async (app: string, origin?: Origin): Promise<Plan> => {
+  publishIf: Fabric['publishIf'] = async (request, condition) => {
+    const valid = checked('Publishing a plan', schema.planRequestSchema, request);
+    const nowMs = this.#clock.now();
+    const plan = await this.#decide(PLACING, (db) =>
+      writeIf(db, valid.app, condition, nowMs, (isDeployment) =>
+        publishApp(db, valid, nowMs, isDeployment),
+      ),
+    );
+    return typeof plan === 'string' ? plan : rows.asPlan(plan);
+  };
+
+  basis: Fabric['basis'] = async (app) => this.#ofApp(app, basisOf);
+
+  settled: Fabric['settled'] = async (app) =>
+    this.#ofApp(app, (db, name) => {
+      const [plan, settled] = [rows.planRow(db, name), settledOf(db, name)];
+      if (plan === undefined || settled === undefined) return null;
+      const { base, ...values } = settled;
+      const { strategy } = base ?? plan;
+      return { ...values, base: base && rows.asDeployment(base), strategy };
+    });
+
+  requests: Fabric['requests'] = async (app) => this.#ofApp(app, requestsOf);
+
+  appsWithRequests: Fabric['appsWithRequests'] = async () => this.#read(appsWithRequests);
+
+  openRequest: Fabric['openRequest'] = async (apps, { origin, ...request }) => {
+    const all = apps.map((app) =>
+      checked('Changing an app', schema.stopSchema, { app, ...(origin && { origin }) }),
+    );
+    return this.#decideLive([], (db) =>
+      all.every(({ app, ...author }) => openRequest(db, app, { ...request, ...author })),
+    );
+  };
+
+  admit: Fabric['admit'] = async (app, condition, claim) =>
+    claim
+      ? this.#decide([], (db) => admit(db, app, condition, claim))
+      : this.#decideLive([], (db) => admit(db, app, condition));
+
+  closeRequest: Fabric['closeRequest'] = async (app, id, failure) => {
+    const valid = failure && checked('Closing a request', schema.reasonSchema, failure);
+    const nowMs = this.#clock.now();
+    const close = (db: Database): void => closeRequest(db, app, id, valid, nowMs);
+    await (valid ? this.#decide(PLACING, close) : this.#decideLive([], close));
+  };
+
+  stopApp: Fabric['stopApp'] = async (app, origin, stepOf) => {
     const given = { app, ...(origin && { origin }) };
     const valid = checked('Stopping an app', schema.stopSchema, given);
     const nowMs = this.#clock.now();
-    return rows.asPlan(await this.#decide(PLACING, (db) => stop(db, valid, nowMs)));
+    return rows.asPlan(await this.#decide(PLACING, (db) => stopApp(db, valid, stepOf, nowMs)));
   };
 
   removeApp: Fabric['removeApp'] = async (app, keepsSettings) => {
@@ -154,7 +228,9 @@ class SqliteFabric implements Fabric {
           { details: { instances: alive.slice(0, 10).map(({ instance }) => instance) } },
         );
       const settings = rows.configurationRow(db, name, rows.planRow(db, name)?.restart ?? 0);
+      const requests = requestsOf(db, name);
       rows.forgetApp(db, name);
+      putRequests(db, name, requests);
       if (keepsSettings && settings) rows.putConfiguration(db, name, 0, settings);
       rebalance(db);
     });
@@ -181,6 +257,16 @@ class SqliteFabric implements Fabric {
     const nowMs = this.#clock.now();
     const plan = await this.#decide(PLACING, (db) => configure(db, name, valid, nowMs));
     return plan && rows.asPlan(plan);
+  };
+
+  configureIf: Fabric['configureIf'] = async (app, change, condition) => {
+    const name = checked('Configuring an app', schema.nameSchema, app);
+    const valid = checked('Configuring an app', schema.changeSchema, change);
+    const nowMs = this.#clock.now();
+    const plan = await this.#decide(PLACING, (db) =>
+      writeIf(db, name, condition, nowMs, () => configure(db, name, valid, nowMs)),
+    );
+    return typeof plan === 'string' ? plan : plan && rows.asPlan(plan);
   };
 
   watchLeading: Fabric['watchLeading'] = (listener) =>
@@ -532,21 +618,141 @@ function reopen(db: Database, together: readonly DeploymentRow[]): void {
       rows.putDeployment(db, { ...one, outcome: 'pending', endedAtMs: null });
 }
 
+/** Runs `write` if the condition holds, and closes its request. */
+function writeIf<Written extends PlanRow | null>(
+  db: Database,
+  app: string,
+  condition: Condition,
+  nowMs: number,
+  write: (isDeployment: boolean) => Written,
+): Written | NotAdmitted {
+  const admission = admissionOf(db, app, condition);
+  if (admission !== 'admitted') return admission;
+  const all = requestsOf(db, app);
+  const own = all.find(({ id }) => id === condition.id);
+  const isDeployment = own !== undefined && isDeploying(own);
+  const staysStopped =
+    own?.kind === 'adjustment' &&
+    rows.planRow(db, app)?.intent === 'stop' &&
+    leavesStopped(all, own);
+
+  const written = write(isDeployment);
+  if (staysStopped || condition.staysStopped) stop(db, { app }, nowMs);
+  const others = isDeployment ? afterDecision(all, 'version', own) : all;
+  putRequests(
+    db,
+    app,
+    others.filter((one) => one !== own),
+  );
+  return written;
+}
+
+function closeRequest(
+  db: Database,
+  app: string,
+  id: string,
+  given: Reason | undefined,
+  nowMs: number,
+): void {
+  const all = requestsOf(db, app);
+  const own = all.find((one) => one.id === id);
+  if (own === undefined) return;
+  const failure = own.failure ?? given;
+  // The release command of a published plan fails that plan's deployment.
+  const isPublished = ({ digest }: ReleaseClaim): boolean =>
+    own.kind === 'adjustment' && wasReleased(rows.deploymentRows(db, app), digest);
+  if (own.claim && failure && !isPublished(own.claim)) {
+    // The newest entry must stay the pending one.
+    if (deployedTogether(db, app).some(isPending)) {
+      const failed = all.map((one) => (one === own ? { ...own, failure } : one));
+      if (own.failure === undefined) putRequests(db, app, failed);
+      return;
+    }
+    // A removed app must not return.
+    const last = rows.planRow(db, app) ?? (own.fate ? undefined : firstPlan(app, own.claim, nowMs));
+    if (last) recordFailure(db, last, { ...own, claim: own.claim, failure }, nowMs);
+  }
+  putRequests(
+    db,
+    app,
+    all.filter((one) => one !== own),
+  );
+}
+
+/** The stopped plan of an app whose first deployment ends during its release command. */
+const firstPlan = (
+  app: string,
+  { sinceMs: _, ...version }: ReleaseClaim,
+  nowMs: number,
+): PlanRow => ({
+  ...version,
+  app,
+  generation: 0,
+  restart: 0,
+  restartsIssued: 0,
+  intent: 'stop',
+  revertOf: null,
+  publishedAtMs: nowMs,
+});
+
+/** Writes the same two rows as a failed rollout. The successor runs what already runs. */
+function recordFailure(
+  db: Database,
+  last: PlanRow,
+  { claim, failure, origin }: OpenRequest & Required<Pick<OpenRequest, 'claim' | 'failure'>>,
+  nowMs: number,
+): void {
+  const { sinceMs, ...version } = claim;
+  const tried = { ...last, ...version, generation: last.generation + 1 };
+  const changes = [{ kind: 'version', from: last.generation > 0 ? last.version : null } as const];
+  const details = { hosts: null, origin: originOf(db, tried, origin), changes };
+  rows.putDeployment(db, {
+    ...pendingFor(tried, details, sinceMs),
+    outcome: last.intent === 'run' ? 'reverted' : 'failed',
+    reason: failure,
+    endedAtMs: nowMs,
+  });
+  putSuccessor(db, { ...last, revertOf: tried.generation }, tried.generation, nowMs);
+}
+
+/** What an app has without its unfinished version. Undefined if it has none. */
+function settledOf(db: Database, app: string) {
+  const together = deployedTogether(db, parentOf(db, app));
+  const isOpen = together.some((one) => one.app === app) && together.some(isPending);
+  if (!isOpen && rows.pendingDeployment(db, app) === undefined) return undefined;
+  const settled = withoutUnfinishedVersion(
+    rows.deploymentRows(db, app),
+    ({ restart }) => rows.configurationRow(db, app, restart) ?? NO_SETTINGS,
+  );
+  if (settled === undefined) return undefined;
+  // A plan gets its hosts when it succeeds, except for the first one.
+  const current = settled.base && rows.planRow(db, app)?.hosts;
+  const wanted = settled.base?.outcome === 'superseded' ? settled.base.hosts : null;
+  return { ...settled, hosts: wanted ?? current ?? [] };
+}
+
 /**
  * Publishes an app with its processes, or one of them alone unless they are currently being
  * deployed together.
  */
-function publishApp(db: Database, request: PlanRequest, nowMs: number): PlanRow {
+function publishApp(
+  db: Database,
+  request: PlanRequest,
+  nowMs: number,
+  isDeployment = false,
+): PlanRow {
   const { processes, ...own } = request;
   const app = (request.ties ?? rows.planRow(db, request.app)?.ties)?.partOf ?? request.app;
   const together = deployedTogether(db, app);
   const isInProgress = together.length > 1 && together.some(isPending);
   if (isInProgress) reopen(db, together);
-  else if (processes === undefined) return publish(db, own, nowMs);
+  else if (processes === undefined) return publish(db, own, nowMs, { isDeployment });
   const before = currentSettings(db, app) ?? NO_SETTINGS;
   const last = rows.planRow(db, app);
   const parentRequest = app === request.app || last === undefined ? own : requestOf(last);
-  const plan = publish(db, parentRequest, nowMs);
+  const plan = publish(db, parentRequest, nowMs, {
+    isDeployment: isDeployment && app === request.app,
+  });
   const after = currentSettings(db, app) ?? NO_SETTINGS;
   const { digest, version, nutrients, restart = false, dataOn, origin } = parentRequest;
   const shared = { digest, version, nutrients, restart, ...(origin && { origin }) };
@@ -556,6 +762,10 @@ function publishApp(db: Database, request: PlanRequest, nowMs: number): PlanRow 
     processRows(db, app).filter((one) =>
       together.some((row) => row.app === one.app && row.outcome !== 'stopped'),
     );
+  // A process that the new version lacks must not go on with the cancelled one.
+  for (const one of together.slice(1))
+    if (!others.some(({ app: name }) => name === one.app) && rows.pendingDeployment(db, one.app))
+      revert(db, rows.planRow(db, one.app) as PlanRow, null, nowMs, 'superseded');
   const budget = rows.budgetOf(db, app);
   const link = { kind: 'with', app, generation: plan.generation } as const;
   for (const { app: name, min, max, strategy } of others.filter((one) => one.app !== request.app)) {
@@ -571,12 +781,17 @@ function publishApp(db: Database, request: PlanRequest, nowMs: number): PlanRow 
     // Ties change only with the package, and a new package comes with a list of processes.
     const tied = processes !== undefined &&
       (known === undefined || known.digest !== digest) && { ties };
-    publish(db, { ...wanted, ...(isNew && { configuration }), ...tied }, nowMs, link);
+    publish(db, { ...wanted, ...(isNew && { configuration }), ...tied }, nowMs, { link });
   }
-  return app === request.app ? plan : publish(db, own, nowMs, link);
+  return app === request.app ? plan : publish(db, own, nowMs, { link });
 }
 
-function publish(db: Database, request: PlanRequest, nowMs: number, link?: Change): PlanRow {
+function publish(
+  db: Database,
+  request: PlanRequest,
+  nowMs: number,
+  { link, isDeployment }: { readonly link?: Change; readonly isDeployment?: boolean },
+): PlanRow {
   const { restart: restarts = false, dataOn, ties: wantedTies, takesHosts, ...rest } = request;
   const { configuration, budget, hosts: claimed, origin, rollbackTo, ...wanted } = rest;
   if (budget) rows.putBudget(db, { app: request.app, ...budget });
@@ -620,9 +835,10 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
     );
 
   // If this deployment fails, it returns to the settings that were saved since the stop.
-  const stopEntry = last?.intent === 'stop' && stopInEffect(db, plan.app);
+  const stopEntry = last?.intent === 'stop' && stopInEffect(rows.deploymentRows(db, plan.app));
   if (stopEntry) rows.putDeployment(db, { ...stopEntry, restart: last.restart });
 
+  const settled = isDeployment ? settledOf(db, plan.app) : undefined;
   endPending(db, request.app, 'superseded', nowMs);
   const before = rows.configurationRow(db, plan.app, last?.restart ?? 0);
   const settings = configuration ?? before;
@@ -633,6 +849,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
     before,
     after: settings,
     isRestart: restarts,
+    repeats: settled && { kind: 'version', from: settled.base?.version ?? null },
     rollback: rollbackTo === undefined ? undefined : earlierSettings(db, plan.app, rollbackTo),
   });
   if (link) changes.push(link);
@@ -789,11 +1006,26 @@ function endPending(
   return ended;
 }
 
-function stop(
-  db: Database,
-  { app, origin }: { readonly app: string; readonly origin?: Origin },
-  nowMs: number,
-): PlanRow {
+interface Stop {
+  readonly app: string;
+  readonly origin?: Origin;
+}
+
+/** The command. Unlike `stop`, it overtakes the open requests of the app and its processes. */
+function stopApp(db: Database, given: Stop, stepOf: string | undefined, nowMs: number): PlanRow {
+  const apps = [given.app, ...processRows(db, given.app).map(({ app }) => app)];
+  const open = new Map(apps.map((app) => [app, requestsOf(db, app)]));
+  const { claim } = open.get(given.app)?.findLast((one) => one.claim) ?? {};
+  const first = claim && !rows.planRow(db, given.app) && firstPlan(given.app, claim, nowMs);
+  const plan = first ? putStop(db, first, given.origin, nowMs) : stop(db, given, nowMs);
+  for (const [app, all] of open) {
+    const by = all.find(({ id }) => id === stepOf);
+    putRequests(db, app, afterDecision(all, 'stop', by));
+  }
+  return plan;
+}
+
+function stop(db: Database, { app, origin }: Stop, nowMs: number): PlanRow {
   const last = rows.planRow(db, app);
   if (!last)
     throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `Cannot stop ${app}: it is not deployed.`);
@@ -803,11 +1035,35 @@ function stop(
   for (const one of processRows(db, app))
     stop(db, { app: one.app, ...(origin && { origin }) }, nowMs);
   if (last.intent === 'stop') return last;
+  const plan = withoutVersion(db, last);
   endPending(db, app, 'stopped', nowMs);
-  const plan: PlanRow = { ...last, intent: 'stop', revertOf: null };
-  const successor = putSuccessor(db, plan, last.generation, nowMs);
-  record(db, successor, 'stopped', { origin, changes: [{ kind: 'stop' }] }, nowMs);
-  return successor;
+  return putStop(db, plan, origin, nowMs);
+}
+
+function putStop(db: Database, last: PlanRow, origin: Origin | undefined, nowMs: number): PlanRow {
+  const plan = putSuccessor(
+    db,
+    { ...last, intent: 'stop', revertOf: null },
+    last.generation,
+    nowMs,
+  );
+  record(db, plan, 'stopped', { origin, changes: [{ kind: 'stop' }] }, nowMs);
+  return plan;
+}
+
+/** Takes an unfinished version out of a plan, and stores the settings that remain. A first version stays. */
+function withoutVersion(db: Database, last: PlanRow): PlanRow {
+  const settled = settledOf(db, last.app);
+  if (settled?.base === undefined) return last;
+  const { base, min, max, configuration } = settled;
+  const { app, digest, version, restart, strategy, nutrients } = base;
+  const plan = { ...last, digest, version, restart, min, max, strategy, nutrients };
+  if (isDeepStrictEqual(configuration, rows.configurationRow(db, app, restart) ?? NO_SETTINGS))
+    return plan;
+  const [issued, ties] = [last.restartsIssued + 1, rows.tiesRow(db, app, restart)];
+  const tied = Object.keys(ties).length > 0 && { ties };
+  rows.putConfiguration(db, app, issued, { ...configuration, ...tied });
+  return { ...plan, restart: issued, restartsIssued: issued };
 }
 
 /** Adds a history entry for a plan that took effect immediately. */
@@ -953,14 +1209,6 @@ function finish(db: Database, app: string, nowMs: number): void {
     if (one.digest !== plan.digest) stop(db, { app: one.app }, nowMs);
 }
 
-/** Returns the history entry that stopped the app, unless a deployment has since left it running. */
-function stopInEffect(db: Database, app: string): DeploymentRow | undefined {
-  const entry = rows
-    .deploymentRows(db, app)
-    .find(({ outcome }) => !['pending', 'superseded', 'failed'].includes(outcome));
-  return entry?.changes?.some(({ kind }) => kind === 'stop') ? entry : undefined;
-}
-
 /**
  * Returns the history entry that a failed plan goes back to. A stopped app stays stopped, because
  * its old code or settings may be the reason for the stop. The exception is a start that changed
@@ -968,7 +1216,7 @@ function stopInEffect(db: Database, app: string): DeploymentRow | undefined {
  */
 function revertTarget(db: Database, plan: PlanRow): DeploymentRow | undefined {
   const good = rows.lastSucceeded(db, plan.app);
-  const stopEntry = stopInEffect(db, plan.app);
+  const stopEntry = stopInEffect(rows.deploymentRows(db, plan.app));
   if (good === undefined || stopEntry === undefined) return good;
 
   const settingsAt = (restart: number) =>
@@ -984,11 +1232,18 @@ function revert(
   plan: PlanRow,
   reason: Reason | null,
   nowMs: number,
+  outcome?: Outcome,
 ): DeploymentRow | null {
   const { app, generation } = plan;
   const target = revertTarget(db, plan);
   const keepsRunning = target?.outcome === 'succeeded';
-  const ended = endPending(db, app, keepsRunning ? 'reverted' : 'failed', nowMs, reason);
+  const ended = endPending(
+    db,
+    app,
+    outcome ?? (keepsRunning ? 'reverted' : 'failed'),
+    nowMs,
+    reason,
+  );
   const { digest, version, restart, min, max, strategy, nutrients } = target ?? plan;
   const successor = { ...plan, digest, version, restart, min, max, strategy, nutrients };
   const intent = keepsRunning ? 'run' : 'stop';

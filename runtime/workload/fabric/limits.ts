@@ -13,3 +13,5 @@ export const HISTORY_PER_APP_MAX = 100;
 export const POLL_INTERVAL_MS = 250;
 /** How long a write waits for another process's write. The event loop is blocked meanwhile. */
 export const BUSY_TIMEOUT_MS = 2_000;
+/** The commands that can be in progress for one app. */
+export const REQUESTS_PER_APP_MAX = 256;

@@ -195,7 +195,10 @@ function storedSettings(db: Database, app: string, restart: number): StoredSetti
   return row && (JSON.parse(row.configuration) as StoredSettings);
 }
 
-/** Stores settings, and deletes those that no plan, instance or deployment refers to. */
+/**
+ * Stores settings, and deletes those that no plan, instance or deployment refers to. A negative
+ * restart count holds the app's requests; see `request-rows.ts`.
+ */
 export function putConfiguration(
   db: Database,
   app: string,
@@ -204,7 +207,7 @@ export function putConfiguration(
 ): void {
   db.put('configurations', { app, restart, configuration });
   db.run(
-    `DELETE FROM configurations WHERE app = :app AND restart <> :restart AND restart NOT IN
+    `DELETE FROM configurations WHERE app = :app AND restart <> :restart AND restart >= 0 AND restart NOT IN
        (SELECT restart FROM plans WHERE app = :app UNION SELECT restart FROM instances WHERE app = :app
         UNION SELECT restart FROM deployments WHERE app = :app)`,
     { app, restart },

@@ -76,7 +76,7 @@ async function appsOn(
   server: MachineView | undefined,
 ): Promise<readonly string[]> {
   // A job run is not moved: it finishes where it started.
-  const rows = (await control.ps()).filter(({ kind }) => kind !== 'job');
+  const rows = (await control.ps()).filter(({ kind }) => kind === undefined);
   return [
     ...new Set(
       rows.filter(({ node: agent }) => server?.nodes.includes(agent)).map(({ app }) => app),

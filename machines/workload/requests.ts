@@ -1,0 +1,163 @@
+/**
+ * A request is a command that a server has accepted and that has not published its plan yet. These
+ * rules order the requests of one app. Every list is oldest first.
+ */
+import type { Origin, PlanRequest, Reason } from './plan.ts';
+
+/**
+ * - `deployment` and `rollback` decide the version.
+ * - `adjustment` keeps the version: `scale`, `restart`, `env` and `secret`.
+ * - `project` is a deployment with further commands as its steps: `apply`.
+ * - `data` replaces a volume, in steps. It waits for earlier deployments, and later ones wait for it.
+ * - `removal` is `rm`.
+ */
+export type RequestKind = 'deployment' | 'rollback' | 'adjustment' | 'project' | 'data' | 'removal';
+
+/** The version that a release command belongs to. */
+export type ReleaseClaim = Pick<
+  PlanRequest,
+  'digest' | 'version' | 'min' | 'max' | 'strategy' | 'nutrients'
+> & { readonly sinceMs: number };
+
+export type WantedClaim = Omit<ReleaseClaim, 'sinceMs'>;
+
+export function claimOf({
+  digest,
+  version,
+  min,
+  max,
+  strategy,
+  nutrients,
+}: WantedClaim): WantedClaim {
+  return { digest, version, min, max, strategy, nutrients };
+}
+
+export interface OpenRequest {
+  readonly id: string;
+  readonly kind: RequestKind;
+  /** The server that carries it out. */
+  readonly server: string;
+  readonly sinceMs: number;
+  readonly origin?: Origin;
+  /** The request that this one is a step of. */
+  readonly stepOf?: string;
+  /** What a newer command has done to it. A `stopped` request leaves a stopped app stopped. */
+  readonly fate?: 'cancelled' | 'stopped';
+  readonly isQueued?: boolean;
+  /** Set from the start of its release command until the request is closed. */
+  readonly claim?: ReleaseClaim;
+  /** A failure that is not in the history yet. */
+  readonly failure?: Reason;
+}
+
+/** What a request may do next. With `stale`, the app has changed since the request was drafted. */
+export type Admission = 'admitted' | 'queued' | 'stale' | 'cancelled';
+
+export type Decision = 'version' | 'stop' | 'removal';
+
+/** What a newer decision does to each kind of request. */
+const FATES: Record<RequestKind, Partial<Record<Decision, OpenRequest['fate']>>> = {
+  deployment: { version: 'cancelled', stop: 'cancelled', removal: 'cancelled' },
+  rollback: { version: 'cancelled', stop: 'cancelled', removal: 'cancelled' },
+  project: { version: 'cancelled', stop: 'cancelled', removal: 'cancelled' },
+  adjustment: { stop: 'stopped', removal: 'cancelled' },
+  data: { stop: 'stopped', removal: 'stopped' },
+  removal: {},
+};
+
+export function overtaken(request: OpenRequest, decision: Decision): OpenRequest {
+  const fate = FATES[request.kind][decision];
+  return fate === undefined || request.fate === 'cancelled' ? request : { ...request, fate };
+}
+
+/** The requests that were accepted before `own`. A step has the place of the request that it belongs to. */
+function earlierThan(all: readonly OpenRequest[], own: OpenRequest): readonly OpenRequest[] {
+  const at = all.findIndex(({ id }) => id === (own.stepOf ?? own.id));
+  return all.slice(0, Math.max(0, at));
+}
+
+/** Applies the decision of `by` to the earlier requests. Without `by`, all requests are earlier. */
+export function afterDecision(
+  all: readonly OpenRequest[],
+  decision: Decision,
+  by?: OpenRequest,
+): readonly OpenRequest[] {
+  const earlier = by ? earlierThan(all, by) : all;
+  return all.map((one) => (earlier.includes(one) ? overtaken(one, decision) : one));
+}
+
+const DECIDED_AT_OPENING: Partial<Record<RequestKind, Decision>> = {
+  project: 'version',
+  removal: 'removal',
+};
+
+/**
+ * Adds a request. A deployment cancels nothing until it has passed its checks. The result is
+ * undefined if the request is cancelled from the start.
+ */
+export function withRequest(
+  all: readonly OpenRequest[],
+  request: OpenRequest,
+): readonly OpenRequest[] | undefined {
+  const at = all.findIndex(({ id }) => id === request.stepOf);
+  const { fate } = all[at] ?? {};
+  if (request.stepOf !== undefined && (at === -1 || fate === 'cancelled')) return undefined;
+  const own = fate ? overtaken(request, 'stop') : request;
+  const added = at === -1 ? [...all, own] : all.toSpliced(at + 1, 0, own);
+  const decision = DECIDED_AT_OPENING[own.kind];
+  return decision ? afterDecision(added, decision, own) : added;
+}
+
+export const isReleasing = ({ claim, failure }: OpenRequest): boolean =>
+  claim !== undefined && failure === undefined;
+
+const isExclusive = ({ kind }: OpenRequest): boolean => kind === 'removal' || kind === 'data';
+
+export const isDeploying = ({ kind, fate }: OpenRequest): boolean =>
+  FATES[kind].version !== undefined && fate === undefined;
+
+/** The request that `own` has to wait for. `releases` is true if it wants to run a release command. */
+export function blockerOf(
+  all: readonly OpenRequest[],
+  own: OpenRequest,
+  releases: boolean,
+): OpenRequest | undefined {
+  const waitsForRelease = releases || isExclusive(own);
+  const release = all.find((one) => waitsForRelease && one !== own && isReleasing(one));
+  if (own.kind === 'adjustment' && !releases) return undefined;
+  const goesFirst = (one: OpenRequest): boolean =>
+    isExclusive(one) || (own.kind === 'data' && isDeploying(one));
+  return release ?? earlierThan(all, own).find(goesFirst);
+}
+
+/** Whether an adjustment must not start its app, because of a newer stop or a volume swap. */
+export const leavesStopped = (all: readonly OpenRequest[], own: OpenRequest): boolean =>
+  own.fate === 'stopped' || all.some(({ kind, id }) => kind === 'data' && id !== own.stepOf);
+
+/** An entry of `requests` in the status of an app. */
+export interface RequestView {
+  /** The state in the `rollout` machine. `checking` includes the other short steps. */
+  readonly state: 'checking' | 'queued' | 'releasing' | 'recording';
+  readonly kind: RequestKind;
+  /** The version whose release command runs or has failed. */
+  readonly version?: string;
+  /** True if a newer command has replaced it. Its release command still runs to its end. */
+  readonly isCancelled: boolean;
+  /** When it was accepted or, with `version`, when the release command started. RFC 3339. */
+  readonly since: string;
+  readonly machine: string;
+  readonly origin?: Origin;
+}
+
+export function requestView(request: OpenRequest): RequestView {
+  const { kind, claim, failure, isQueued, fate, server, origin } = request;
+  return {
+    state: failure ? 'recording' : claim ? 'releasing' : isQueued ? 'queued' : 'checking',
+    kind,
+    ...(claim && { version: claim.version }),
+    isCancelled: fate === 'cancelled',
+    since: new Date((claim ?? request).sinceMs).toISOString(),
+    machine: server,
+    ...(origin && { origin }),
+  };
+}

@@ -1,0 +1,44 @@
+/** Keeps the place of a command of several steps among the other commands for its apps. */
+import { codeOf } from '../../machines/kernel/coded-error.ts';
+import type { MeshControl, StepOrigin, StepsRequest } from '../mesh/control/mesh-control.ts';
+
+export interface Steps extends AsyncDisposable {
+  /**
+   * What each step adds to its origin. It is empty if the mesh runs 0.5.0, or if its process has been
+   * replaced. The steps are then independent commands.
+   */
+  mark(): Pick<StepOrigin, 'request'>;
+}
+
+export const isOvertaken = (error: unknown): boolean =>
+  codeOf(error) === 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN';
+
+/** Resolves when the first step may begin. It also resolves if `signal` aborts before that. */
+export async function openSteps(
+  control: MeshControl,
+  request: StepsRequest,
+  signal?: AbortSignal,
+): Promise<Steps> {
+  const closed = new AbortController();
+  const opened = Promise.withResolvers<void>();
+  let id: string | undefined;
+  const hold = async (): Promise<void> => {
+    try {
+      for await ({ id } of control.openRequest(request, closed.signal)) opened.resolve();
+    } catch (error) {
+      if (!closed.signal.aborted && codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE')
+        opened.reject(error);
+    } finally {
+      id = undefined;
+      opened.resolve();
+    }
+  };
+  const abort = (): void => closed.abort();
+  signal?.addEventListener('abort', abort);
+  const ended = hold();
+  await opened.promise.finally(() => signal?.removeEventListener('abort', abort));
+  return {
+    mark: () => (id === undefined ? {} : { request: id }),
+    [Symbol.asyncDispose]: () => (abort(), ended),
+  };
+}

@@ -1,0 +1,135 @@
+/**
+ * The open requests of an app. They are stored as its configuration with the restart count -1, which
+ * nothing runs with. So the schema and the replicated keys are those that 0.5.0 knows. Each function
+ * runs in its caller's transaction.
+ */
+import type { Condition } from '../../../actors/workload/ports/fabric.ts';
+import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import {
+  afterDecision,
+  blockerOf,
+  isDeploying,
+  overtaken,
+  withRequest,
+  type Admission,
+  type OpenRequest,
+  type ReleaseClaim,
+} from '../../../machines/workload/requests.ts';
+import { hasChange, setsVersion } from '../../../machines/workload/unfinished.ts';
+import type { Database } from './database.ts';
+import { REQUESTS_PER_APP_MAX } from './limits.ts';
+import * as rows from './records.ts';
+
+const REQUESTS = -1;
+
+interface Stored {
+  readonly requests?: readonly OpenRequest[];
+  /** The generation up to which the history has been applied to the requests. */
+  readonly seen?: number;
+}
+
+const generationOf = (db: Database, app: string): number => rows.planRow(db, app)?.generation ?? 0;
+
+/** Oldest first. A server of 0.5.0 knows no requests, and overtakes them through the history. */
+export function requestsOf(db: Database, app: string): readonly OpenRequest[] {
+  const { requests = [], seen = 0 } = (rows.configurationRow(db, app, REQUESTS) ?? {}) as Stored;
+  if (requests.length === 0 || generationOf(db, app) <= seen) return requests;
+  const unseen = rows.deploymentRows(db, app).filter(({ generation }) => generation > seen);
+  if (unseen.some((entry) => hasChange(entry, 'stop')))
+    return requests.map((one) => overtaken(one, 'stop'));
+  return unseen.some(setsVersion) ? requests.map((one) => overtaken(one, 'version')) : requests;
+}
+
+/** Must follow the transaction's last change to the app's history. */
+export function putRequests(db: Database, app: string, requests: readonly OpenRequest[]): void {
+  const key = { app, restart: REQUESTS };
+  const configuration = { env: {}, secrets: {}, requests, seen: generationOf(db, app) };
+  if (requests.length > 0) db.put('configurations', { ...key, configuration });
+  else db.run('DELETE FROM configurations WHERE app = :app AND restart = :restart', key);
+}
+
+export const appsWithRequests = (db: Database): string[] =>
+  db
+    .all<{ app: string }>(`SELECT app FROM configurations WHERE restart = ${REQUESTS}`)
+    .map(({ app }) => app);
+
+/** The name of the app that `app` is a Procfile process of, or else its own. */
+export const parentOf = (db: Database, app: string): string =>
+  rows.planRow(db, app)?.ties?.partOf ?? app;
+
+/** Returns false, and stores nothing, for a step of a request that was cancelled. */
+export function openRequest(db: Database, app: string, given: OpenRequest): boolean {
+  const { stepOf, ...alone } = given;
+  const open = requestsOf(db, app);
+  // The steps for a Procfile process belong to the request of its app.
+  const ofParent = requestsOf(db, parentOf(db, app)).find(({ id }) => id === stepOf);
+  const isOfParent =
+    ofParent?.fate === undefined && ofParent && !open.some(({ id }) => id === stepOf);
+  const all = withRequest(open, isOfParent ? alone : given);
+  if (all === undefined) return false;
+  if (all.length > REQUESTS_PER_APP_MAX)
+    throw fabricError(
+      'MESH_ERR_FABRIC_FULL',
+      `Cannot change ${app}: ${REQUESTS_PER_APP_MAX} commands for it are in progress.`,
+    );
+  putRequests(db, app, all);
+  return true;
+}
+
+/** Changes whenever anything changes that a plan for the app is drafted from. */
+export function basisOf(db: Database, app: string): string {
+  const parent = parentOf(db, app);
+  const plans = rows
+    .planRows(db)
+    .filter((plan) => plan.app === parent || plan.ties?.partOf === parent);
+  return JSON.stringify([
+    plans.map((plan) => [plan, rows.newestDeployment(db, plan.app)?.outcome]),
+    // Before its first deployment, an app's settings change in place.
+    rows.configurationRow(db, app, 0),
+    rows.budgetOf(db, app),
+  ]);
+}
+
+/** Whether the request may go on. */
+export function admissionOf(
+  db: Database,
+  app: string,
+  { id, basis }: Condition,
+  releases = false,
+): Admission {
+  const all = requestsOf(db, app);
+  const own = all.find((one) => one.id === id);
+  const isStale = basis !== undefined && basis !== basisOf(db, app);
+  if (id === undefined) return isStale ? 'stale' : 'admitted';
+  if (own === undefined || own.fate === 'cancelled') return 'cancelled';
+  if (releases && own.fate === 'stopped') return 'cancelled';
+  const isRemoving = requestsOf(db, parentOf(db, app)).some(({ kind }) => kind === 'removal');
+  if (own.kind === 'adjustment' && isRemoving) return 'cancelled';
+  if (isStale) return 'stale';
+  return blockerOf(all, own, releases) ? 'queued' : 'admitted';
+}
+
+/** Like `admissionOf`, but stores the result. With `claim`, an admitted request may run its release command. */
+export function admit(
+  db: Database,
+  app: string,
+  condition: Condition,
+  claim?: ReleaseClaim,
+): Admission {
+  const admission = admissionOf(db, app, condition, claim !== undefined);
+  if (admission === 'cancelled' || admission === 'stale') return admission;
+
+  const stored = requestsOf(db, app);
+  const own = stored.find(({ id }) => id === condition.id) as OpenRequest;
+  // The release command of the same version is not repeated, so its request may go first.
+  const isJoining = stored.some((one) => claim && one.claim?.digest === claim.digest);
+  const decides = isDeploying(own) && claim !== undefined && !isJoining;
+  const { isQueued: _wasQueued, ...rest } = own;
+  const next = { ...rest, ...(admission === 'queued' ? { isQueued: true } : claim && { claim }) };
+  const all = (decides ? afterDecision(stored, 'version', own) : stored).map((one) =>
+    one === own ? next : one,
+  );
+  // A queued request asks again and again.
+  if (JSON.stringify(all) !== JSON.stringify(stored)) putRequests(db, app, all);
+  return admission;
+}
