@@ -14,7 +14,7 @@
  * this machine requested, and the watcher may report it before the request returns. Bound by
  * `actors/workload/rollout.actor.ts`.
  */
-import { assign, setup } from 'xstate';
+import { assign, not, setup } from 'xstate';
 import { crash, unbound, unboundWatch } from '../kernel/unbound.ts';
 import type {
   Assignment,
@@ -371,16 +371,9 @@ export const rolloutMachine = setup({
           // The other processes have deadlines of their own, and a failure of one reverts all.
           always: [
             { guard: 'isLost', target: 'reverting', actions: 'assignFailure' },
+            { guard: not('areAllServing'), target: 'choosing' },
             { guard: 'isInStep', target: 'watching' },
           ],
-          on: {
-            'slots.changed': {
-              guard: { type: 'hasNewSlot', params: ({ event }) => event },
-              target: 'choosing',
-              actions: { type: 'assignSlots', params: ({ event }) => event },
-            },
-          },
-          after: { PHASE_TIMEOUT_MS: 'choosing' },
         },
         watching: {
           always: { guard: 'isLost', target: 'reverting', actions: 'assignFailure' },

@@ -298,8 +298,11 @@ class CommandRun<Result> implements RequestSteps {
   record = async (): Promise<Outcome> => {
     const { app } = this.#command;
     const isOvertaken = codeOf(this.#error) === 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN';
-    const failure = isOvertaken ? undefined : (this.#failure ?? INTERRUPTED);
-    await this.#mesh.fabric.closeRequest(app, this.#request.id, failure);
+    const { fabric } = this.#mesh;
+    // A user who has lost their access must not create an app.
+    const isRefused = codeOf(this.#error) === 'MESH_ERR_ACCESS_REFUSED' && !(await fabric.plan(app));
+    const failure = isOvertaken || isRefused ? undefined : (this.#failure ?? INTERRUPTED);
+    await fabric.closeRequest(app, this.#request.id, failure);
     return isOvertaken ? 'superseded' : 'failed';
   };
 
