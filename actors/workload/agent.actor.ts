@@ -22,7 +22,7 @@ import {
   type AgentEvent,
   type AgentInput,
 } from '../../machines/workload/agent.machine.ts';
-import { gatedUrl } from '../../machines/workload/gate.schema.ts';
+import { gatedUrl, instanceUrl } from '../../machines/workload/gate.schema.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
 import type { LaunchSettings } from '../../machines/workload/instance-rules.ts';
 import {
@@ -380,7 +380,8 @@ async function switchTraffic(
   // A worker or TCP service on standby keeps doing its work, so only its keyed actors justify that.
   const keepsStandby =
     from !== null &&
-    (!/^(?:worker|tcp):/i.test(endpoint.url) || (await ports.actorFiles?.hasActors(slot.app)));
+    (!/^(?:worker|tcp):/i.test(instanceUrl(endpoint.url)) ||
+      (await ports.actorFiles?.hasActors(slot.app)));
   return {
     trialMs: keepsStandby ? await trialMsOf(ports, to.digest, await fabric.history(slot.app)) : 0,
     holdsPort: await holdsPort(ports, to.instance),
@@ -477,7 +478,13 @@ async function endpointOf(
     settings.socket === undefined
       ? `${schemeOf(settings)}://${inUrl(host)}:${port ?? 0}`
       : `unix:${encodeURI(settings.socket)}`;
-  return { app, node: agent, instance, generation, url: settings.isGated ? gatedUrl(url) : url };
+  return {
+    app,
+    node: agent,
+    instance,
+    generation,
+    url: settings.isGated ? gatedUrl(url, settings.hasStricterGate) : url,
+  };
 }
 
 /** An instance is serving if its pair considers it active and its own actor reports it as up. */

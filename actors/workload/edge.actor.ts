@@ -4,7 +4,7 @@ import { withTimeout, type Clock, type TimerId } from '../../machines/kernel/clo
 import { causeOf, codeOf } from '../../machines/kernel/coded-error.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
 import { edgeMachine, type EdgeEvent } from '../../machines/workload/edge.machine.ts';
-import { mayRouteTo } from '../../machines/workload/gate.schema.ts';
+import { instanceUrl, mayRouteTo } from '../../machines/workload/gate.schema.ts';
 import type { Endpoint, Plan } from '../../machines/workload/plan.ts';
 import { childSpec } from '../../supervisor/index.ts';
 import type {
@@ -39,6 +39,9 @@ const SETTINGS_WAIT_MS = 5_000;
 /** The retry interval for a package that no server could provide. */
 const SETTINGS_RETRY_MS = 10_000;
 
+/** An app's settings come from its package, and from the gate that is stored for its restart count. */
+const revisionOf = ({ digest, restart }: Plan): string => `${digest} ${restart}`;
+
 /** Used until an app's manifest has been read. */
 const UNREAD: EdgeAppSettings = { waitMs: 10_000 };
 
@@ -47,9 +50,10 @@ const UNREAD: EdgeAppSettings = { waitMs: 10_000 };
  * can reach.
  */
 export function targetsOf(
-  { app, instance, url }: Endpoint,
+  { app, instance, url: published }: Endpoint,
   server: string | undefined,
 ): EdgeTarget[] {
+  const url = instanceUrl(published);
   if (!/^(?:https?|unix|h2c):/i.test(url)) return [];
   const { hostname, port, protocol, pathname } = new URL(url);
   if (protocol === 'unix:') {
@@ -139,7 +143,11 @@ function followRoutes(
       if (!unreadable.has(app)) warn?.(`reading the manifest of ${digest} for the edge`, error);
       return undefined;
     });
-    if (isOver || !plans.some((plan) => plan.app === app && plan.digest === digest)) return;
+    if (
+      isOver ||
+      !plans.some((plan) => plan.app === app && revisionOf(plan) === revisionOf(wanted))
+    )
+      return;
 
     if (appSettings === undefined) {
       unreadable.add(app);
@@ -155,7 +163,7 @@ function followRoutes(
   };
 
   const stopPlans = fabric.watchPlans((next) => {
-    const before = new Map(plans.map((plan) => [plan.app, plan.digest]));
+    const before = new Map(plans.map((plan) => [plan.app, revisionOf(plan)]));
     const removedApps = new Set(before.keys()).difference(new Set(next.map(({ app }) => app)));
 
     // Other proxy processes are updated one app at a time, so publish the app that gains a host
@@ -174,7 +182,7 @@ function followRoutes(
     }
 
     publish();
-    const changed = next.filter((plan) => before.get(plan.app) !== plan.digest);
+    const changed = next.filter((plan) => before.get(plan.app) !== revisionOf(plan));
     read = Promise.all(changed.map(readSettings));
   });
 

@@ -1,6 +1,5 @@
 /** The gate of an app: the passwords and client addresses that the proxy requires. */
 import { z } from 'zod';
-import type { Endpoint } from './plan.ts';
 
 const ENTRIES_MAX = 256;
 
@@ -51,6 +50,25 @@ export interface GateSettings {
 
 export type WrittenGate = { readonly [Field in keyof GateSettings]?: readonly string[] | false };
 
+export const GATE_FIELDS = ['basicAuth', 'allowFrom'] as const;
+
+/** Each field of the gate that is stored for an app overrides that field of its package. */
+export const withGate = <Manifest extends { readonly edge?: WrittenGate }>(
+  manifest: Manifest,
+  stored: WrittenGate,
+): Manifest =>
+  Object.keys(stored).length === 0
+    ? manifest
+    : { ...manifest, edge: { ...manifest.edge, ...stored } };
+
+/** Drops each `false` that overrides nothing, so that it cannot disable a later version's gate. */
+export const gateToStore = (wanted: WrittenGate, packed: WrittenGate = {}): WrittenGate =>
+  Object.fromEntries(
+    GATE_FIELDS.filter((field) => field in wanted && (wanted[field] || packed[field])).map(
+      (field) => [field, wanted[field]],
+    ),
+  );
+
 export function gateIn({ basicAuth, allowFrom }: WrittenGate = {}): GateSettings | undefined {
   if (!basicAuth && !allowFrom) return undefined;
   return { ...(basicAuth && { basicAuth }), ...(allowFrom && { allowFrom }) };
@@ -58,18 +76,28 @@ export function gateIn({ basicAuth, allowFrom }: WrittenGate = {}): GateSettings
 
 /** Returns a field in which `next` may admit a client that `current` refuses. */
 export const widenedField = (current?: WrittenGate, next?: WrittenGate) =>
-  (['basicAuth', 'allowFrom'] as const).find((field) => {
+  GATE_FIELDS.find((field) => {
     const [allowed, wanted] = [current?.[field], next?.[field]];
     return allowed && !(wanted && wanted.every((entry) => allowed.includes(entry)));
   });
 
+/** Whether the package has a gate, and that gate admits clients that the stored one refuses. */
+export const isStricterThanPackage = (stored: WrittenGate, packed?: WrittenGate): boolean =>
+  gateIn(packed) !== undefined && widenedField(stored, packed) !== undefined;
+
 /**
  * The endpoint of a gated instance has its scheme in capitals. It is the same URL (RFC 3986 §3.1),
- * but releases without gates route only to lower-case schemes.
+ * but releases without gates route only to lower-case schemes. Release 0.5.0 routes to it with any
+ * gate that it finds in the package, so a stricter gate also needs a scheme that 0.5.0 does not know.
  */
-export const gatedUrl = (url: string): string =>
-  url.replace(/^\w+/, (scheme) => scheme.toUpperCase());
+export const gatedUrl = (url: string, hasStricterGate = false): string =>
+  url.replace(/^\w+/, (scheme) => (hasStricterGate ? 'GATE+' : '') + scheme.toUpperCase());
+
+/** The URL at which the instance of an endpoint listens. */
+export const instanceUrl = (url: string): string => url.replace(/^GATE\+/, '');
 
 /** A proxy that does not know the app's gate yet must not use an instance that needs it. */
-export const mayRouteTo = ({ url }: Endpoint, gate: GateSettings | undefined): boolean =>
-  gate !== undefined || !/^[A-Z]/.test(url);
+export const mayRouteTo = (
+  { url }: { readonly url: string },
+  gate: GateSettings | undefined,
+): boolean => gate !== undefined || !/^[A-Z]/.test(url);

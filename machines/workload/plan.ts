@@ -4,6 +4,7 @@
  */
 import { everyCase } from '../kernel/every-case.ts';
 import type { Digest } from '../kernel/ids.ts';
+import type { WrittenGate } from './gate.schema.ts';
 
 /** An app's total resource allowance in steady state, across all agents. 0 means no limit. */
 export interface Budget {
@@ -170,6 +171,8 @@ export interface PlanRequest {
   readonly rollbackTo?: number;
   /** Default: unchanged. */
   readonly ties?: Ties;
+  /** Replaces the app's stored gate. A change replaces the running instances. Default: unchanged. */
+  readonly gate?: WrittenGate;
   /**
    * Procfile processes to deploy with the app. Unlisted processes stop once these have all
    * succeeded. Default: processes are unchanged.

@@ -16,20 +16,14 @@ export type RequestKind = 'deployment' | 'rollback' | 'adjustment' | 'project' |
 /** The version that a release command belongs to. */
 export type ReleaseClaim = Pick<
   PlanRequest,
-  'digest' | 'version' | 'min' | 'max' | 'strategy' | 'nutrients'
+  'digest' | 'version' | 'min' | 'max' | 'strategy' | 'nutrients' | 'gate'
 > & { readonly sinceMs: number };
 
 export type WantedClaim = Omit<ReleaseClaim, 'sinceMs'>;
 
-export function claimOf({
-  digest,
-  version,
-  min,
-  max,
-  strategy,
-  nutrients,
-}: WantedClaim): WantedClaim {
-  return { digest, version, min, max, strategy, nutrients };
+export function claimOf(plan: WantedClaim): WantedClaim {
+  const { digest, version, min, max, strategy, nutrients, gate } = plan;
+  return { digest, version, min, max, strategy, nutrients, ...(gate && { gate }) };
 }
 
 export interface OpenRequest {

@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
-import { isName } from '../../machines/kernel/ids.ts';
-import { widenedField } from '../../machines/workload/gate.schema.ts';
+import { isDigest, isName } from '../../machines/kernel/ids.ts';
+import { widenedField, type WrittenGate } from '../../machines/workload/gate.schema.ts';
 import type { Origin, Plan } from '../../machines/workload/plan.ts';
 import { dataNameOf, shortNameOf } from '../../machines/workload/related-apps.ts';
 import { carrierOf, hasChange } from '../../machines/workload/unfinished.ts';
@@ -29,6 +29,7 @@ import { asCoded } from '../library/commands/errors.ts';
 import { readState } from './mesh-state.ts';
 import { originToRecord, originOf } from './origin.ts';
 import { replaceVariables, type ProcessStep } from './process-settings.ts';
+import { separateGates, withGateOf } from './project-gates.ts';
 import { namesInMesh, renameApps } from './project-names.ts';
 import { publishFile, publishSource } from './publish.ts';
 import { runningImage } from './running-image.ts';
@@ -68,7 +69,9 @@ export function applyProject(
     const text = options.text ?? (await readText(file));
     const parsed = await withSecrets(parseProject(text, file), file);
     const mesh = await control.info();
-    const written = renameApps(parsed, await namesInMesh(control, parsed, options.adopt));
+    const renamed = renameApps(parsed, await namesInMesh(control, parsed, options.adopt));
+    const isUpgraded = mesh.olderServers?.length === 0;
+    const { project: written, gates } = await separateGates(control, renamed, file, isUpgraded);
     const origin = dryRun ? {} : originToRecord(options.origin ?? (await originOf(dirname(file))));
 
     const previewed = await manifestsOf(context.home, previews);
@@ -98,7 +101,11 @@ export function applyProject(
         ? addressTimesOfMesh(localTimes, statuses, before)
         : localTimes;
       const planned = stepsWithDependencies(project, before, statuses, assignedAtMs, earlier);
-      return { statuses, before, ...planned };
+      const steps = planned.steps.map((step) => {
+        const isPrebuilt = isDigest(written.get(step.app)?.source ?? '');
+        return withGateOf(step, gates.get(step.app) ?? {}, isPrebuilt, before);
+      });
+      return { statuses, before, ...planned, steps };
     };
     // Compare first, because a project that is refused must cancel no deployment.
     const first = await compare();
@@ -233,7 +240,7 @@ export async function rollOut(
       const restart = secrets && (await control.configure({ app, secrets, origin: origin() }));
       if (restart) await waitForSuccess(rollout, restart, signal);
       const plan = await control.run({ ...request, origin: origin() });
-      published.push({ plan, variables: request.variables ?? {} });
+      published.push({ plan, variables: request.variables ?? {}, gate: request.gate });
       await waitForSuccess(rollout, plan, signal);
       isVolumeNew = false;
       for (const one of processes) {
@@ -348,6 +355,7 @@ async function waitForSuccess(
 interface Published {
   readonly plan: Plan;
   readonly variables: Readonly<Record<string, string>>;
+  readonly gate: WrittenGate | undefined;
 }
 
 /** A mesh of 0.5.0 accepts no origin for a removal. */
@@ -399,8 +407,12 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
     (one) => one.generation > generation && one.origin?.by && hasChange(one, 'scale'),
   );
   const { min, max } = isScaled ? now : then;
+  const [{ gate = {} }, newGate] = [settingsIn(before, app), published.gate];
   const edgeOf = (version: string) => before.manifests.get(version)?.edge;
-  const widened = widenedField(edgeOf(now.digest), edgeOf(digest));
+  const widened = widenedField(
+    { ...edgeOf(now.digest), ...newGate },
+    { ...edgeOf(digest), ...gate },
+  );
   if (widened)
     throw deployError(
       'MESH_ERR_CLI_PROJECT_FAILED',
@@ -415,6 +427,7 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
     ...previous,
     ...(hasProcesses && { processes }),
     origin: stepOrigin(rollout),
+    ...(newGate && { gate }),
   });
   // Hosts only change when a deployment succeeds.
   if (then.intent === 'run' || !isDeepStrictEqual(hostsIn(now), hostsIn(then)))

@@ -1,4 +1,5 @@
 /** `mesh export`: describes the apps of a mesh as a project file, and names what the file cannot hold. */
+import { withGate } from '../../machines/workload/gate.schema.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
 import { manifestFor } from '../../machines/workload/related-apps.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
@@ -91,7 +92,8 @@ function exportApp(plan: Plan, mesh: MeshState, after: string[], statuses: reado
   const project = mesh.owners?.get(app);
   const stored = mesh.manifests.get(digest);
   const manifest = stored && manifestFor(app, stored, ties);
-  const packed = manifest ? packageFields(manifest) : NO_PACKAGE;
+  const { gate = {} } = settingsIn(mesh, app);
+  const packed = manifest ? packageFields(withGate(manifest, gate)) : NO_PACKAGE;
   const { lost, ...settings } = exportSettings(mesh, app);
   const fields = {
     source: digest,

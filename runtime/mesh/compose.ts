@@ -284,6 +284,7 @@ async function createPorts(
     ...fileOptions,
     portOf: (app, instance) => services.portOf(app, instance),
     tiesOf: (...of) => fabric.ties(...of),
+    gateOf: (...of) => fabric.gate(...of),
   });
   const files = stack.use(deferrable(onDisk));
   const earlier = earlierRelease(paths.home, warn);

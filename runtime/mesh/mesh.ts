@@ -272,6 +272,7 @@ function controlOf(
       return {
         ...(await info),
         isolation,
+        olderServers: parts.servers?.olderServers() ?? [],
         ...(lastOverload && { lastOverload }),
         ...(certificateProblems.length > 0 && { certificateProblems }),
       };

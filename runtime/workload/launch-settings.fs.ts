@@ -4,17 +4,22 @@
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { gateIn } from '../../machines/workload/gate.schema.ts';
+import {
+  gateIn,
+  isStricterThanPackage,
+  withGate,
+  type WrittenGate,
+} from '../../machines/workload/gate.schema.ts';
 import { DEFAULT_SETTINGS, type LaunchSettings } from '../../machines/workload/instance-rules.ts';
 import { usesSocket, type SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import { limitsOf } from '../../machines/workload/resource-limits.schema.ts';
 
-/** The cache size. A digest's settings never change, and are needed for every traffic switch. */
+/** The cache size. An instance's settings never change, and are needed for every traffic switch. */
 const SETTINGS_MAX = 1_024;
 /** How long a deployment waits for the exit code of a worker that may exit. */
 const TASK_MS = 30_000;
 
-function settingsOf(manifest: SporeManifest): LaunchSettings {
+function settingsOf(manifest: SporeManifest, gate: WrittenGate = {}): LaunchSettings {
   const {
     type,
     port,
@@ -49,7 +54,8 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
     identity,
     limits: limitsOf(resources),
     ...serve,
-    ...(gateIn(manifest.edge) && { isGated: true }),
+    ...(gateIn(withGate(manifest, gate).edge) && { isGated: true }),
+    ...(isStricterThanPackage(gate, manifest.edge) && { hasStricterGate: true }),
     // The socket path is filled in per instance.
     ...(usesSocket(manifest) && { socket: '' }),
   };
@@ -61,18 +67,22 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
  */
 const FILE = 'settings.json';
 
-type Stored = LaunchSettings & { readonly gated?: LaunchSettings };
+type Stored = LaunchSettings & {
+  readonly gated?: LaunchSettings;
+  readonly stricter?: LaunchSettings;
+};
 
-/** A release without gates adopts a gated instance as a worker, and so sends it no requests. */
+/** A release that cannot apply an instance's gate adopts it as a worker, and so sends it no requests. */
 function toStored(settings: LaunchSettings): Stored {
   const { socket: _socket, ...rest } = settings;
+  if (settings.hasStricterGate) return { ...rest, type: 'worker', stricter: settings };
   return settings.isGated ? { ...rest, type: 'worker', gated: settings } : settings;
 }
 
 async function readStoredSettings(folder: string): Promise<LaunchSettings | undefined> {
   try {
     const stored = JSON.parse(await readFile(join(folder, FILE), 'utf8')) as Stored;
-    return stored.gated ?? stored;
+    return stored.stricter ?? stored.gated ?? stored;
   } catch {
     // Earlier releases did not write this file. The caller falls back to the manifest.
     return undefined;
@@ -85,9 +95,8 @@ export interface SettingsOptions {
   readonly manifest: (digest: string) => Promise<SporeManifest>;
 }
 
-/** An app's processes share its package but have their own settings. */
-const keyOf = (digest: string, instance: string): string =>
-  `${digest} ${instance.slice(0, instance.lastIndexOf('-'))}`;
+/** Instances of one package can differ in their Procfile process and their gate. */
+const keyOf = (digest: string, instance: string): string => `${digest} ${instance}`;
 
 export function createLaunchSettings({ folderOf, socketOf, manifest }: SettingsOptions) {
   const known = new Map<string, LaunchSettings>();
@@ -101,8 +110,16 @@ export function createLaunchSettings({ folderOf, socketOf, manifest }: SettingsO
     settings.socket === undefined ? settings : { ...settings, socket: socketOf(instance) };
   return {
     /** Stores the settings of an instance that is about to start. Its folder must exist. */
-    async keep(instance: string, digest: string, from: SporeManifest): Promise<LaunchSettings> {
-      const settings = withSocket(remember(keyOf(digest, instance), settingsOf(from)), instance);
+    async keep(
+      instance: string,
+      digest: string,
+      from: SporeManifest,
+      gate?: WrittenGate,
+    ): Promise<LaunchSettings> {
+      const settings = withSocket(
+        remember(keyOf(digest, instance), settingsOf(from, gate)),
+        instance,
+      );
       const text = JSON.stringify(toStored(settings));
       await writeFile(join(folderOf(instance), FILE), text, { mode: 0o600 });
       return settings;

@@ -42,7 +42,7 @@ export interface AppStatus {
   readonly signedBy: string | null;
   /** True if the plan's package is a container image. */
   readonly isImage?: boolean;
-  /** The `edge` fields with which the plan's package restricts access, such as `basicAuth`. */
+  /** The `edge` fields that restrict access to the app, such as `basicAuth`. */
   readonly gate?: readonly string[];
   readonly budget: Budget | null;
   readonly slots: readonly SlotReport[];
@@ -83,6 +83,8 @@ export interface MeshInfo {
   readonly limits: readonly Controller[];
   /** How this server isolates new instances. Absent if the mesh runs an earlier release. */
   readonly isolation?: Isolation;
+  /** The running servers of 0.5.0 or earlier. Absent if this mesh runs such a release itself. */
+  readonly olderServers?: readonly string[];
   /** Why certificate files were refused. Absent if all are in use. */
   readonly certificateProblems?: readonly string[];
   /** Set while the mesh cannot write its own log. */

@@ -11,6 +11,7 @@ import { parse, stringify } from 'smol-toml';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
 import { isRecord } from '../../machines/kernel/json.ts';
+import { withGate } from '../../machines/workload/gate.schema.ts';
 import { parseManifestSource, sourceSchema } from '../../machines/workload/manifest.schema.ts';
 import { appSchema, MANIFEST_FIELDS } from '../../runtime/deploy/apps-file.ts';
 import { deployCall } from '../../runtime/deploy/deploy-call.ts';
@@ -152,7 +153,7 @@ const COMMANDS = {
   intent: [(mesh) => mesh.stopApp('clerk')],
 };
 /** The other fields of a plan, which follow from the tables or describe a single deployment. */
-const FROM_TABLES = 'app digest version min max nutrients hosts processes ties origin';
+const FROM_TABLES = 'gate app digest version min max nutrients hosts processes ties origin';
 const OF_ONE_DEPLOYMENT = 'restart takesHosts rollbackTo dataOn';
 
 /** The only accepted differences, each with the words that the app's comments (for a worker, the file) must have. */
@@ -241,9 +242,11 @@ function deal(seed: number, isImage: boolean) {
 async function stateOf(mesh) {
   const state = new Map();
   for (const { app, plan, budget, deployments } of await mesh.apps()) {
-    const manifest = { ...(await runningManifest(mesh, mesh.home, app)), integrity: 0, package: 0 };
+    const { gate = {}, ...settings } = await mesh.settings(app);
+    const packed = { ...(await runningManifest(mesh, mesh.home, app)), integrity: 0, package: 0 };
+    const manifest = withGate(packed, gate);
     const { digest: _a, generation: _b, restart: _c, publishedAtMs: _d, ...wanted } = plan;
-    const own = { plan: wanted, settings: await mesh.settings(app) };
+    const own = { plan: wanted, settings };
     const values = {
       ...(plan.ties?.partOf ? { process: own } : { ...own, manifest }),
       budget,
@@ -415,10 +418,14 @@ describe('mesh export', () => {
     await using world = await startWorld();
     await world.apply({ a: idle({ source: 'site', edge: { allowFrom: ['10.0.0.0/8'] } }) });
     const { apps } = parse(await world.exported());
-    const edits = [{ edge: { allowFrom: ['10.0.0.1'] } }, { edge: { basicAuth: [LOGIN] } }];
+    const edits = [{ edge: { keepPath: true } }, { edge: { basicAuth: ['ann'] } }];
     for (const edit of [...edits, { user: 'app' }, { release: COMMAND }, { once: true }])
       await expect(world.apply(patched(apps, { a: edit }))).rejects.toThrow(
         errorWith('MESH_ERR_CLI_PROJECT_INVALID', Object.keys(edit)[0]),
       );
+
+    // The gate is not part of the package.
+    const regated = await world.apply(patched(apps, { a: { edge: { allowFrom: ['10.0.0.1'] } } }));
+    expect(regated.apps).toEqual([{ app: 'a', changes: ['set edge.allowFrom'] }]);
   });
 });

@@ -1,4 +1,5 @@
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import type { WrittenGate } from '../../../machines/workload/gate.schema.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type {
   Assignment,
@@ -105,6 +106,8 @@ export interface Fabric {
   configuration(app: string, restart?: number): Promise<Configuration | null>;
   /** How the app is related to other apps, for instances with that restart count. */
   ties(app: string, restart: number): Promise<Ties>;
+  /** The stored gate for a restart count. Default: that of the current or next instances. */
+  gate(app: string, restart?: number): Promise<WrittenGate>;
   /**
    * Updates the configuration of an app and its processes. A running app gets a new plan and a
    * normal deployment. For a stopped or unknown app this resolves to null, and the change applies

@@ -1,9 +1,13 @@
-/** Keeps a deployment or a rollback from opening an app that has a gate. */
+/** Keeps a deployment or a rollback from opening an app that has a gate, or from locking one that has none. */
+import { isDeepStrictEqual } from 'node:util';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import {
+  GATE_FIELDS,
   gateIn,
+  isStricterThanPackage,
   mayRouteTo,
   widenedField,
+  withGate,
   type WrittenGate,
 } from '../../../machines/workload/gate.schema.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
@@ -11,29 +15,104 @@ import type { PlanRequest } from '../../../machines/workload/plan.ts';
 import type { MeshParts } from '../compose.ts';
 import { manifestOf } from '../data/data-guards.ts';
 
-type Request = Pick<PlanRequest, 'app' | 'digest' | 'rollbackTo'>;
+type Request = Pick<PlanRequest, 'app' | 'digest' | 'rollbackTo' | 'gate'>;
 
 /** Stands for the gate of a lost package. A new version has to state both fields. */
 const UNKNOWN_GATE = { basicAuth: [], allowFrom: [] };
 
 /** Rejects with MESH_ERR_FABRIC_INVALID or MESH_ERR_FABRIC_NO_ROLLBACK. */
-export async function refuseOpening(mesh: MeshParts, request: Request, next: SporeManifest) {
-  const { app, digest } = request;
+export async function refuseOpening(mesh: MeshParts, request: Request, packed: SporeManifest) {
+  const { app, digest, gate } = request;
   const plan = await mesh.fabric.plan(app);
-  if (plan?.digest === digest || plan?.ties?.partOf !== undefined) return;
+  if (gate === undefined && (plan?.digest === digest || plan?.ties?.partOf !== undefined)) return;
+
+  const stored = await mesh.fabric.gate(app);
+  const next = withGate(packed, gate ?? stored);
+  refuseUnenforceable(mesh, request, gate ?? stored, packed);
 
   const current = plan && (await manifestOf(mesh, plan.digest));
-  if (gateIn(next.edge) && !gateIn(current?.edge)) refuseOlderServers(mesh, app, next);
+  if (gateIn(next.edge) && !gateIn({ ...current?.edge, ...stored }))
+    refuseOlderServers(mesh, app, next);
   if (plan === null) return;
 
   const isLostGate =
     !current &&
     !(await mesh.fabric.endpoints(app)).every((endpoint) => mayRouteTo(endpoint, undefined));
-  refuseWider(request, isLostGate ? UNKNOWN_GATE : current?.edge, next.edge);
+  refuseWider(request, isLostGate ? UNKNOWN_GATE : { ...current?.edge, ...stored }, next.edge);
+}
+
+/**
+ * The gate in another app's package belongs to that app, and no rollback would remove it. Rejects
+ * with MESH_ERR_FABRIC_INVALID.
+ */
+export async function refuseLocking(
+  mesh: MeshParts,
+  { app, gate }: Pick<Request, 'app' | 'gate'>,
+  next: SporeManifest,
+) {
+  if (next.name === app || gate !== undefined || !gateIn(next.edge)) return;
+  const plan = await mesh.fabric.plan(app);
+  const current = plan?.intent === 'run' && (await manifestOf(mesh, plan.digest));
+  if (!current) return;
+
+  const stored = await mesh.fabric.gate(app);
+  const added = gateIn(withGate(next, stored).edge);
+  if (!added || gateIn(withGate(current, stored).edge)) return;
+  const fields = Object.keys(added).map((field) => `edge.${field}`);
+  throw fabricError(
+    'MESH_ERR_FABRIC_INVALID',
+    `Cannot deploy ${app}: the package of ${next.name} sets ${fields.join(' and ')}, which would lock out the visitors of ${app}.`,
+    {
+      hint: `Set the gate of ${next.name} in apps.toml instead of mesh.json, run \`mesh apply\`, and deploy the new package.`,
+    },
+  );
+}
+
+/** Warnings about the gate of a plan that was just published. */
+export async function gateWarnings(mesh: MeshParts, { app, gate }: Request, packed: SporeManifest) {
+  const stored = await mesh.fabric.gate(app);
+  const { edge } = withGate(packed, stored);
+  const overridden = GATE_FIELDS.filter(
+    (field) =>
+      gate === undefined &&
+      packed.edge?.[field] !== undefined &&
+      !isDeepStrictEqual(packed.edge[field], edge?.[field]),
+  );
+  return [
+    ...overridden.map(
+      (field) =>
+        `${app} keeps the edge.${field} from its project file, which overrides the one in this package.`,
+    ),
+    ...trustWarnings(mesh, app, edge),
+  ];
+}
+
+/** A stored gate must not let a server of 0.5.0 serve the app with a weaker gate, or fail to start it. */
+function refuseUnenforceable(
+  { servers }: MeshParts,
+  { app, gate }: Request,
+  stored: WrittenGate,
+  { edge, ports }: SporeManifest,
+) {
+  // That release routes to additional ports with the package's gate, whatever the endpoint is.
+  if (ports && isStricterThanPackage(stored, edge))
+    throw fabricError(
+      'MESH_ERR_FABRIC_INVALID',
+      `Cannot deploy ${app}: it has additional ports, and its package has a different gate than its project file.`,
+      { hint: 'Set edge.basicAuth and edge.allowFrom only in apps.toml, and pack the app again.' },
+    );
+
+  const older = Object.keys(gate ?? {}).length > 0 ? (servers?.olderServers() ?? []) : [];
+  if (older.length > 0)
+    throw fabricError(
+      'MESH_ERR_FABRIC_INVALID',
+      `Cannot store the gate of ${app}: these servers run an older release: ${older.join(', ')}.`,
+      { hint: 'Upgrade them first. `mesh node ls` shows their releases.' },
+    );
 }
 
 /** The edge cannot tell a local proxy that reports its client from one that passes on forged headers. */
-export function trustWarnings({ trustedProxies }: MeshParts, app: string, { edge }: SporeManifest) {
+function trustWarnings({ trustedProxies }: MeshParts, app: string, edge?: WrittenGate) {
   if (!edge?.allowFrom || trustedProxies !== undefined) return [];
   return [
     `${app} has edge.allowFrom, but trusted_proxies is not set. If a proxy or tunnel on this server does not report the client's address, visitors can forge one. ` +
@@ -50,7 +129,7 @@ function refuseWider({ app, rollbackTo }: Request, current?: WrittenGate, next?:
       { hint: `Deploy the earlier code with the current value of edge.${widened}.` },
     );
 
-  for (const field of ['basicAuth', 'allowFrom'] as const)
+  for (const field of GATE_FIELDS)
     if (current?.[field] && next?.[field] === undefined)
       throw fabricError(
         'MESH_ERR_FABRIC_INVALID',

@@ -11,6 +11,7 @@ import { isDigest, isName, type Digest } from '../../../machines/kernel/ids.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
 import { goodDeployments, isDeployedWith } from '../../../machines/workload/changes.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import { gateToStore, widenedField } from '../../../machines/workload/gate.schema.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type {
   Budget,
@@ -58,7 +59,7 @@ import { refuseFullDisks } from '../server-api/server-views.ts';
 import { instanceRows, progressOf, unknownApp, viewOf } from './mesh-view.ts';
 import { release } from '../jobs/one-offs.ts';
 import { authorizeChange, type NextVersion } from './authorize-change.ts';
-import { refuseOpening, trustWarnings } from './gate-guard.ts';
+import { gateWarnings, refuseLocking, refuseOpening } from './gate-guard.ts';
 import { pruneVersions } from './orphans.ts';
 import {
   busyError,
@@ -213,6 +214,7 @@ async function check(
       ...request,
       ...(isCarrying && { strategy: 'stop_first' }),
       ties,
+      ...(request.gate && { gate: gateToStore(request.gate, manifest.edge) }),
       ...(others && { processes: others.processes }),
       ...(dataOn && { dataOn }),
       version: manifest.version,
@@ -235,7 +237,7 @@ async function check(
           ports.warn('removing the files of old versions', error),
         );
         const warnings = [...rescued.warnings, ...(others?.warnings ?? []), ...unfinished];
-        if (counts !== null) warnings.push(...trustWarnings(mesh, app, manifest));
+        if (counts !== null) warnings.push(...(await gateWarnings(mesh, request, manifest)));
         return {
           ...plan,
           ...(warnings.length > 0 && { warnings }),
@@ -359,7 +361,9 @@ async function settingsOf(
     );
   const configuration = await fabric.configuration(app, then?.restart);
   const secrets = Object.keys(configuration?.secrets ?? {}).toSorted();
-  return { env: { ...configuration?.env, ...configuration?.once }, secrets };
+  const gate = await fabric.gate(app, then?.restart);
+  const env = { ...configuration?.env, ...configuration?.once };
+  return { env, secrets, ...(Object.keys(gate).length > 0 && { gate }) };
 }
 
 /** The host of a URL, or the address that replaces it. */
@@ -437,6 +441,7 @@ async function assertDeployable(
 ): Promise<void> {
   const { app } = request;
   refuseOthersData(request, manifest);
+  await refuseLocking(mesh, request, manifest);
   // With several servers, each one checks this when it starts an instance.
   if (manifest.image && mesh.servers === undefined)
     await assertImageRuns(manifest.image.architecture, mesh.paths.instances);
@@ -477,11 +482,18 @@ async function draftPlan(
     strategy: request.strategy ?? defaultStrategy,
     budget: { ...lastBudget, ...request.budget },
     ...(request.restart === true && { restart: true }),
+    ...(request.gate ? { gate: request.gate } : await restoredGate(mesh, app, settled)),
     ...(hosts && { hosts, ...(request.takesHosts === true && { takesHosts: true }) }),
     ...(await configurationOf(mesh, request, settled)),
     ...(origin && { origin }),
   };
   return { request: draft, counts: request.processes, cancelsUnfinished: settled !== null };
+}
+
+/** The gate from before an unfinished deployment that has opened it. A stricter gate stays. */
+async function restoredGate({ fabric }: MeshParts, app: string, settled: Settled | null) {
+  const gate = settled?.base && (await fabric.gate(app, settled.base.restart));
+  return gate && widenedField(gate, await fabric.gate(app)) ? { gate } : {};
 }
 
 /** Two instances cannot run side by side if they write the same files or bind the same port. */
@@ -774,6 +786,7 @@ async function draftReturn(
     strategy,
     rollbackTo,
     ...(settled && { hosts: settled.hosts }),
+    ...(await restoredGate(mesh, app, settled)),
     ...(change?.isForced ? { configuration } : await ifChanged(mesh, app, configuration)),
     ...(origin && { origin }),
   };

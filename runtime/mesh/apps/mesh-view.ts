@@ -167,11 +167,11 @@ const imageFlag = ({ repo }: MeshParts, digest: Digest) =>
     () => undefined,
   );
 
-async function gateFields({ repo }: MeshParts, { digest, ties }: Plan) {
+async function gateFields({ repo, fabric }: MeshParts, { app, digest, restart, ties }: Plan) {
   if (ties?.partOf !== undefined) return undefined;
   // The app's state already reports an unreadable package.
   const manifest = await repo.manifest(digest).catch(() => undefined);
-  const gate = gateIn(manifest?.edge);
+  const gate = gateIn({ ...manifest?.edge, ...(await fabric.gate(app, restart)) });
   return gate && { gate: Object.keys(gate) };
 }
 

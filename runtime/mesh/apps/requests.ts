@@ -300,7 +300,8 @@ class CommandRun<Result> implements RequestSteps {
     const isOvertaken = codeOf(this.#error) === 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN';
     const { fabric } = this.#mesh;
     // A user who has lost their access must not create an app.
-    const isRefused = codeOf(this.#error) === 'MESH_ERR_ACCESS_REFUSED' && !(await fabric.plan(app));
+    const isRefused =
+      codeOf(this.#error) === 'MESH_ERR_ACCESS_REFUSED' && !(await fabric.plan(app));
     const failure = isOvertaken || isRefused ? undefined : (this.#failure ?? INTERRUPTED);
     await fabric.closeRequest(app, this.#request.id, failure);
     return isOvertaken ? 'superseded' : 'failed';

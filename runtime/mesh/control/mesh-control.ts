@@ -2,6 +2,7 @@
  * The control API of a running mesh. Scripts call it directly, and the CLI calls it over the
  * control socket.
  */
+import type { WrittenGate } from '../../../machines/workload/gate.schema.ts';
 import type {
   Budget,
   Deployment,
@@ -81,6 +82,11 @@ export interface RunRequest {
    * unchanged.
    */
   readonly variables?: Readonly<Record<string, string>>;
+  /**
+   * Replaces the app's stored `basicAuth` and `allowFrom`, which override those of its packages.
+   * Default: unchanged.
+   */
+  readonly gate?: WrittenGate;
   /** Replaces the instances even if nothing has changed. Default: false. */
   readonly restart?: boolean;
   /** Allows the spore's name to differ from `app`. Default: false. */
@@ -112,6 +118,8 @@ export interface AppSettings {
   readonly env: Readonly<Record<string, string>>;
   /** The names of the secrets, without their values. */
   readonly secrets: readonly string[];
+  /** See `RunRequest.gate`. Absent if none is stored. */
+  readonly gate?: WrittenGate;
 }
 
 export interface ExecRequest {

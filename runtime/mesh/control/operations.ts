@@ -265,6 +265,7 @@ export const MESH_API: SocketApi<MeshControl> = {
             variables: variables(z).optional(),
             onlyData: z.array(z.string()).optional(),
             restart: z.boolean().optional(),
+            gate: z.record(z.string(), z.union([z.literal(false), z.array(z.string())])).optional(),
             anyName: z.boolean().optional(),
             takesHosts: z.boolean().optional(),
             newerOnly: z.boolean().optional(),

@@ -1,10 +1,11 @@
-/** Derives an app's proxy settings from the manifest of the version that is serving. */
+/** Derives an app's proxy settings from the manifest and the gate of the version that is serving. */
+import { isDeepStrictEqual } from 'node:util';
 import type { EdgeAppSettings, SettingsFor } from '../../../actors/workload/ports/edge.ts';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { Repo } from '../../../actors/workload/ports/spore.ts';
-import { gateIn } from '../../../machines/workload/gate.schema.ts';
+import { gateIn, withGate } from '../../../machines/workload/gate.schema.ts';
 import { drainsStreams, type SporeManifest } from '../../../machines/workload/manifest.schema.ts';
-import type { Endpoint, Plan } from '../../../machines/workload/plan.ts';
+import type { Endpoint, Plan, Revision } from '../../../machines/workload/plan.ts';
 import type { EarlierRelease } from '../../workload/earlier-release.fs.ts';
 
 /**
@@ -53,23 +54,32 @@ function settingsIn(manifest: SporeManifest, isFrom020: boolean): EdgeAppSetting
  * becomes healthy affects no request. Rejects if the plan's manifest cannot be read.
  */
 export async function readAppSettings(
-  fabric: Pick<Fabric, 'history'>,
+  fabric: Pick<Fabric, 'history' | 'gate'>,
   repo: Pick<Repo, 'manifest'>,
   plan: Plan,
   earlier?: Pick<EarlierRelease, 'isFrom020'>,
 ): Promise<SettingsFor> {
-  const settingsOf = async (version: Pick<Plan, 'app' | 'digest'>): Promise<EdgeAppSettings> =>
-    settingsIn(await repo.manifest(version.digest), earlier?.isFrom020(version) ?? false);
-  const history = await fabric.history(plan.app);
+  const { app } = plan;
+  const gateOf = ({ restart }: Revision) => fabric.gate(app, restart);
+  const settingsOf = async (version: Revision & Pick<Plan, 'app'>): Promise<EdgeAppSettings> =>
+    settingsIn(
+      withGate(await repo.manifest(version.digest), await gateOf(version)),
+      earlier?.isFrom020(version) ?? false,
+    );
+  const history = await fabric.history(app);
   const planned = await settingsOf(plan);
+
+  // Instances with the planned settings may come from an earlier, superseded deployment.
+  const gate = await gateOf(plan);
+  const ofPlanned: number[] = [];
+  for (const one of history)
+    if (one.digest === plan.digest && isDeepStrictEqual(await gateOf(one), gate))
+      ofPlanned.push(one.generation);
+
   const last = history.find(({ outcome }) => outcome === 'succeeded');
-  if (last === undefined || last.digest === plan.digest) return () => planned;
+  if (last === undefined || ofPlanned.includes(last.generation)) return () => planned;
   // A deployment must be able to replace a version whose package is lost.
   const previous = await settingsOf(last).catch(() => planned);
-  // Instances of the planned package may come from an earlier, superseded deployment.
-  const ofPlanned = history
-    .filter(({ digest }) => digest === plan.digest)
-    .map((one) => one.generation);
   const isOld = ({ generation }: Endpoint): boolean =>
     generation < plan.generation && !ofPlanned.includes(generation);
   return (endpoints) => (endpoints.length > 0 && endpoints.every(isOld) ? previous : planned);

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { everyCase } from '../../../machines/kernel/every-case.ts';
 import { isDigest, isName, type Digest } from '../../../machines/kernel/ids.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import { gateFields } from '../../../machines/workload/gate.schema.ts';
 import type { InstanceRecord, InstanceRole } from '../../../machines/workload/instance-record.ts';
 import {
   STRATEGIES,
@@ -155,6 +156,7 @@ export const planRequestSchema: z.ZodType<PlanRequest> = processSchema
         keep: z.array(text).exactOptional(),
       })
       .exactOptional(),
+    gate: z.strictObject(gateFields).exactOptional(),
     nutrients: z.strictObject({ cpuMilli: amount, memoryMb: amount }),
     restart: z.boolean().exactOptional(),
     configuration: configurationSchema.exactOptional(),
@@ -235,7 +237,7 @@ export const agentSchema: z.ZodType<AgentCapacity> = z.strictObject({
 
 const endpointSchema: z.ZodType<Endpoint> = z.strictObject({
   app: nameSchema,
-  url: z.url({ protocol: /^(?:https?|unix|h2c|tcp|worker)$/ }).max(2_000),
+  url: z.url({ protocol: /^(?:gate\+)?(?:https?|unix|h2c|tcp|worker)$/ }).max(2_000),
   node: nameSchema,
   instance: instanceSchema,
   generation: generationSchema,

@@ -251,6 +251,11 @@ class SqliteFabric implements Fabric {
   ties: Fabric['ties'] = async (app, restart) =>
     this.#ofApp(app, (db, name) => rows.tiesRow(db, name, restart));
 
+  gate: Fabric['gate'] = async (app, restart) =>
+    this.#ofApp(app, (db, name) =>
+      rows.gateRow(db, name, restart ?? rows.planRow(db, name)?.restart ?? 0),
+    );
+
   configure: Fabric['configure'] = async (app, change) => {
     const name = checked('Configuring an app', schema.nameSchema, app);
     const valid = checked('Configuring an app', schema.changeSchema, change);
@@ -669,7 +674,8 @@ function closeRequest(
       return;
     }
     // A removed app must not return.
-    const last = rows.planRow(db, app) ?? (own.fate ? undefined : firstPlan(app, own.claim, nowMs));
+    const last =
+      rows.planRow(db, app) ?? (own.fate ? undefined : firstPlan(db, app, own.claim, nowMs));
     if (last) recordFailure(db, last, { ...own, claim: own.claim, failure }, nowMs);
   }
   putRequests(
@@ -680,20 +686,14 @@ function closeRequest(
 }
 
 /** The stopped plan of an app whose first deployment ends during its release command. */
-const firstPlan = (
-  app: string,
-  { sinceMs: _, ...version }: ReleaseClaim,
-  nowMs: number,
-): PlanRow => ({
-  ...version,
-  app,
-  generation: 0,
-  restart: 0,
-  restartsIssued: 0,
-  intent: 'stop',
-  revertOf: null,
-  publishedAtMs: nowMs,
-});
+function firstPlan(db: Database, app: string, claim: ReleaseClaim, nowMs: number): PlanRow {
+  const { sinceMs: _, gate, ...version } = claim;
+  // A restart must not serve the app without its gate.
+  if (gate)
+    rows.putConfiguration(db, app, 0, { ...(currentSettings(db, app) ?? NO_SETTINGS), gate });
+  const counts = { generation: 0, restart: 0, restartsIssued: 0 };
+  return { ...version, ...counts, app, intent: 'stop', revertOf: null, publishedAtMs: nowMs };
+}
 
 /** Writes the same two rows as a failed rollout. The successor runs what already runs. */
 function recordFailure(
@@ -702,7 +702,7 @@ function recordFailure(
   { claim, failure, origin }: OpenRequest & Required<Pick<OpenRequest, 'claim' | 'failure'>>,
   nowMs: number,
 ): void {
-  const { sinceMs, ...version } = claim;
+  const { sinceMs, gate: _, ...version } = claim;
   const tried = { ...last, ...version, generation: last.generation + 1 };
   const changes = [{ kind: 'version', from: last.generation > 0 ? last.version : null } as const];
   const details = { hosts: null, origin: originOf(db, tried, origin), changes };
@@ -793,7 +793,15 @@ function publish(
   { link, isDeployment }: { readonly link?: Change; readonly isDeployment?: boolean },
 ): PlanRow {
   const { restart: restarts = false, dataOn, ties: wantedTies, takesHosts, ...rest } = request;
-  const { configuration, budget, hosts: claimed, origin, rollbackTo, ...wanted } = rest;
+  const {
+    configuration,
+    budget,
+    hosts: claimed,
+    origin,
+    rollbackTo,
+    gate: newGate,
+    ...wanted
+  } = rest;
   if (budget) rows.putBudget(db, { app: request.app, ...budget });
   const last = rows.planRow(db, request.app);
 
@@ -808,8 +816,14 @@ function publish(
 
   const ties = wantedTies ?? last?.ties ?? {};
   const tied = Object.keys(ties).length > 0 && { ties };
+  const lastGate = rows.gateRow(db, request.app, last?.restart ?? 0);
+  const gate = newGate ?? lastGate;
+  const isGateChanged = !isDeepStrictEqual(gate, lastGate);
   const isRestart =
-    restarts || configuration !== undefined || !isDeepStrictEqual(ties, last?.ties ?? {});
+    restarts ||
+    isGateChanged ||
+    configuration !== undefined ||
+    !isDeepStrictEqual(ties, last?.ties ?? {});
   const issued = (last?.restartsIssued ?? 0) + (isRestart ? 1 : 0);
   const plan: PlanRow = {
     ...wanted,
@@ -848,14 +862,18 @@ function publish(
     hosts: wantedHosts,
     before,
     after: settings,
-    isRestart: restarts,
+    isRestart: restarts || (isGateChanged && last?.digest === plan.digest),
     repeats: settled && { kind: 'version', from: settled.base?.version ?? null },
     rollback: rollbackTo === undefined ? undefined : earlierSettings(db, plan.app, rollbackTo),
   });
   if (link) changes.push(link);
 
-  if (isRestart && (settings ?? tied))
-    rows.putConfiguration(db, plan.app, plan.restart, { ...(settings ?? NO_SETTINGS), ...tied });
+  if (isRestart && (settings || tied || isGateChanged))
+    rows.putConfiguration(db, plan.app, plan.restart, {
+      ...(settings ?? NO_SETTINGS),
+      ...tied,
+      gate,
+    });
   rows.putPlan(db, plan);
   const details = { hosts: wantedHosts, origin: originOf(db, plan, origin), changes };
   rows.putDeployment(db, pendingFor(plan, details, nowMs));
@@ -1016,7 +1034,7 @@ function stopApp(db: Database, given: Stop, stepOf: string | undefined, nowMs: n
   const apps = [given.app, ...processRows(db, given.app).map(({ app }) => app)];
   const open = new Map(apps.map((app) => [app, requestsOf(db, app)]));
   const { claim } = open.get(given.app)?.findLast((one) => one.claim) ?? {};
-  const first = claim && !rows.planRow(db, given.app) && firstPlan(given.app, claim, nowMs);
+  const first = claim && !rows.planRow(db, given.app) && firstPlan(db, given.app, claim, nowMs);
   const plan = first ? putStop(db, first, given.origin, nowMs) : stop(db, given, nowMs);
   for (const [app, all] of open) {
     const by = all.find(({ id }) => id === stepOf);
@@ -1062,7 +1080,8 @@ function withoutVersion(db: Database, last: PlanRow): PlanRow {
     return plan;
   const [issued, ties] = [last.restartsIssued + 1, rows.tiesRow(db, app, restart)];
   const tied = Object.keys(ties).length > 0 && { ties };
-  rows.putConfiguration(db, app, issued, { ...configuration, ...tied });
+  const gate = rows.gateRow(db, app, restart);
+  rows.putConfiguration(db, app, issued, { ...configuration, ...tied, gate });
   return { ...plan, restart: issued, restartsIssued: issued };
 }
 
@@ -1143,6 +1162,7 @@ function keepSettings(db: Database, app: string, configuration: Configuration): 
   if (last !== undefined) rows.putPlan(db, { ...last, restart, restartsIssued: restart });
   rows.putConfiguration(db, app, restart, {
     ...configuration,
+    gate: rows.gateRow(db, app, last?.restart ?? 0),
     ...(last?.ties && { ties: last.ties }),
   });
   return null;
@@ -1205,6 +1225,7 @@ function finish(db: Database, app: string, nowMs: number): void {
   const [plan, newest] = [rows.planRow(db, app), rows.newestDeployment(db, app)];
   if (plan === undefined || newest?.outcome !== 'succeeded') return;
   if (newest.hosts) transferHosts(db, plan, newest.hosts);
+  rows.lockEarlierSettings(db, plan);
   for (const one of processRows(db, app))
     if (one.digest !== plan.digest) stop(db, { app: one.app }, nowMs);
 }
@@ -1219,8 +1240,10 @@ function revertTarget(db: Database, plan: PlanRow): DeploymentRow | undefined {
   const stopEntry = stopInEffect(rows.deploymentRows(db, plan.app));
   if (good === undefined || stopEntry === undefined) return good;
 
-  const settingsAt = (restart: number) =>
-    rows.configurationRow(db, plan.app, restart) ?? NO_SETTINGS;
+  const settingsAt = (restart: number) => [
+    rows.configurationRow(db, plan.app, restart) ?? NO_SETTINGS,
+    rows.gateRow(db, plan.app, restart),
+  ];
   const hasSameSettings = [plan, stopEntry].every(({ restart }) =>
     isDeepStrictEqual(settingsAt(restart), settingsAt(good.restart)),
   );

@@ -1,6 +1,7 @@
 /** Row access for the control plane. Each function runs in its caller's transaction. */
 import { BY_RENEWAL } from '../../../machines/workload/certificate-rules.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import { gateIn, type WrittenGate } from '../../../machines/workload/gate.schema.ts';
 import type { InstanceRecord, InstanceRole } from '../../../machines/workload/instance-record.ts';
 import {
   REMOVED_SERVER,
@@ -178,14 +179,40 @@ export function configurationRow(
 ): Configuration | undefined {
   const stored = storedSettings(db, app, restart);
   if (stored === undefined) return undefined;
-  const { ties: _ties, ...configuration } = stored;
-  return configuration;
+  const { ties: _ties, gate: _gate, ...configuration } = stored;
+  const { [GATE_LOCK]: _lock, ...secrets } = configuration.secrets;
+  return { ...configuration, secrets };
 }
 
 export const tiesRow = (db: Database, app: string, restart: number): Ties =>
   storedSettings(db, app, restart)?.ties ?? {};
 
-type StoredSettings = Configuration & { readonly ties?: Ties };
+export const gateRow = (db: Database, app: string, restart: number): WrittenGate =>
+  storedSettings(db, app, restart)?.gate ?? {};
+
+type StoredSettings = Configuration & { readonly ties?: Ties; readonly gate?: WrittenGate };
+
+/**
+ * Releases up to 0.5.0 ignore a stored gate, and would serve the app to everyone. They start no
+ * instance with this secret, because no key decrypts it. They also keep it, because they refuse to
+ * publish a configuration that contains a reserved name.
+ */
+const GATE_LOCK = 'MESH_GATE_NEEDS_A_NEWER_RELEASE';
+
+const locked = (settings: StoredSettings): StoredSettings => ({
+  ...settings,
+  secrets: { ...settings.secrets, [GATE_LOCK]: 'A'.repeat(64) },
+});
+
+/** Keeps those releases from dropping the gate with `mesh rollback --settings`. */
+export function lockEarlierSettings(db: Database, { app, restart: current }: PlanRow): void {
+  if (!gateIn(gateRow(db, app, current))) return;
+  for (const restart of new Set(deploymentRows(db, app).map((one) => one.restart))) {
+    const settings = storedSettings(db, app, restart) ?? { env: {}, secrets: {} };
+    if (!(GATE_LOCK in settings.secrets))
+      db.put('configurations', { app, restart, configuration: locked(settings) });
+  }
+}
 
 function storedSettings(db: Database, app: string, restart: number): StoredSettings | undefined {
   const row = db.get<{ configuration: string }>(
@@ -203,8 +230,10 @@ export function putConfiguration(
   db: Database,
   app: string,
   restart: number,
-  configuration: StoredSettings,
+  { gate = {}, ...rest }: StoredSettings,
 ): void {
+  const settings = Object.keys(gate).length > 0 ? { ...rest, gate } : rest;
+  const configuration = gateIn(gate) ? locked(settings) : settings;
   db.put('configurations', { app, restart, configuration });
   db.run(
     `DELETE FROM configurations WHERE app = :app AND restart <> :restart AND restart >= 0 AND restart NOT IN

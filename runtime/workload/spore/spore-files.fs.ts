@@ -26,6 +26,7 @@ import {
   SITE_PLACEHOLDER,
   SOCKET_PLACEHOLDER,
 } from '../../../machines/workload/placeholders.ts';
+import type { WrittenGate } from '../../../machines/workload/gate.schema.ts';
 import type { Ties } from '../../../machines/workload/plan.ts';
 import { manifestFor } from '../../../machines/workload/related-apps.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
@@ -68,6 +69,8 @@ export interface SporeFilesOptions {
   readonly pool: WorkerPool;
   /** Returns the ties for instances with this restart count. Default: none. */
   readonly tiesOf?: (app: string, restart: number) => Promise<Ties>;
+  /** The gate that is stored for an app. Default: none. */
+  readonly gateOf?: (app: string, restart: number) => Promise<WrittenGate>;
   /** Resolves to the port of an app's service address, for the links of images. */
   readonly portOf?: (app: string, instance: string) => Promise<number>;
   /** The apps that may run as root if their manifest requests it. Default: none. */
@@ -360,6 +363,7 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const installed = await installFiles(options, version, { destDir, user: ofApp, signal });
       const { cwd, names, files, own } = installed;
       const manifest = manifestFor(app, installed.manifest, ties);
+      const gate = await options.gateOf?.(app, restart);
 
       if (image) {
         const { portOf = () => Promise.resolve(0) } = options;
@@ -376,7 +380,10 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
         const prepared = await prepareImage(paths, wanted, signal);
         // This creates the directory in which runc's settings are saved at launch.
         secretFiles.write({ app, instance }, RUNC_CONFIG, '');
-        return { ...prepared, settings: await launchSettings.keep(instance, digest, manifest) };
+        return {
+          ...prepared,
+          settings: await launchSettings.keep(instance, digest, manifest, gate),
+        };
       }
 
       const user = ofApp !== null && manifest.security.root === true ? ROOT : ofApp;
@@ -405,7 +412,7 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const router = asksForPhpRouter(args) ? [join(paths.instances, PHP_ROUTER_FILE)] : [];
 
       return {
-        settings: await launchSettings.keep(instance, digest, manifest),
+        settings: await launchSettings.keep(instance, digest, manifest, gate),
         command: expand(command),
         args: [...args.map(expand), ...router],
         env: {

@@ -43,13 +43,13 @@ export const formatValue = (value: string): string =>
 export const ls: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const generation = count(invocation, 'generation', { min: 1, max: GENERATION_MAX });
-  const settings = await connectControl(home).settings(args['app'] ?? '', generation);
+  const { env, secrets } = await connectControl(home).settings(args['app'] ?? '', generation);
   const lines = [
-    ...Object.entries(settings.env).map(([name, value]) => `${name}=${formatValue(value)}`),
-    ...settings.secrets.map((name) => `${name}=••••••`),
+    ...Object.entries(env).map(([name, value]) => `${name}=${formatValue(value)}`),
+    ...secrets.map((name) => `${name}=••••••`),
   ];
   if (lines.length === 0) out.note('No environment variables are set.');
-  if (lines.length > 0 || out.json) out.data(settings, () => lines.toSorted().join('\n'));
+  if (lines.length > 0 || out.json) out.data({ env, secrets }, () => lines.toSorted().join('\n'));
 };
 
 export const set: Run = (invocation) =>

@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto';
 import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
+import { refuseOpening } from '../../../../runtime/mesh/apps/gate-guard.ts';
 import { homePaths } from '../../../../runtime/system/home.ts';
 import { deploy, deploymentOf, meshWorld } from '../../../support/mesh/world.ts';
 import { expectRefusal } from '../../../support/thrown-code.ts';
@@ -42,6 +43,15 @@ it('a gate opens only for a deployment that says so', async () => {
 
   await deployWith({ basicAuth: false });
   expect(await statusFor('bob')).toBe(200);
+});
+
+it('stores no gate while a server of 0.5.0 runs', async () => {
+  const fabric = { plan: async () => null, gate: async () => ({}) };
+  const servers = { olderServers: () => ['beta'], members: new Map() };
+  const check = (gate) => refuseOpening({ fabric, servers }, { app: 'hello', gate }, {});
+
+  await expect(check({ basicAuth: [login('ann')] })).rejects.toThrow('an older release: beta');
+  await expect(check({})).resolves.toBeUndefined();
 });
 
 it.each([

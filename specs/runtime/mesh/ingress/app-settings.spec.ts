@@ -94,7 +94,7 @@ it.each([
   'readAppSettings with %j (deployed by 0.2.0: %s) sets drainsStreams to %s',
   async (fields, isFrom020, drains) => {
     const manifest = async () => parseManifestSource({ name: 'a', version: '1.0.0', ...fields });
-    const fabric = { history: async () => [] };
+    const fabric = { history: async () => [], gate: async () => ({}) };
     const settingsFor = await readAppSettings(
       fabric,
       { manifest },
@@ -111,6 +111,7 @@ it.each([
   [{ stopTimeoutMs: 90_000, edge: { waitMs: 5 } }, 5],
 ])('with %j, requests wait %i ms for the next instance', async (fields, waitMs) => {
   const manifest = async () => ({ health: { startTimeoutMs: 30_000 }, ...fields });
-  const settings = await readAppSettings({ history: async () => [] }, { manifest }, planRequest());
+  const fabric = { history: async () => [], gate: async () => ({}) };
+  const settings = await readAppSettings(fabric, { manifest }, planRequest());
   expect(settings([]).waitMs).toBe(waitMs);
 });
