@@ -78,6 +78,11 @@ export interface Origin {
   readonly isChanged?: boolean;
   /** The project whose `mesh apply` made the app. Later deployments inherit it. */
   readonly project?: string;
+  /**
+   * Set if the app's project takes precedence over other apps in `MESH_SERVICE_*`. Lists the short
+   * names of the project's services, including those that are not deployed yet.
+   */
+  readonly shortNames?: readonly string[];
 }
 
 /** Names of variables or of secrets, never their values. */

@@ -1,6 +1,6 @@
 /** Rules for apps that are Procfile processes of another app, or that share its volume. */
 import type { SporeManifest } from './manifest.schema.ts';
-import type { Configuration, Plan, Ties } from './plan.ts';
+import type { Configuration, Origin, Plan, Ties } from './plan.ts';
 
 /** The name of the app that runs one Procfile entry of `app`. */
 export const processApp = (app: string, process: string): string => `${app}-${process}`;
@@ -73,3 +73,25 @@ export const shortNameOf = (name: string, project: string | undefined): string |
   project !== undefined && name.startsWith(`${project}-`)
     ? name.slice(project.length + 1)
     : undefined;
+
+/** What decides the meaning of short names in an app. */
+export type NameScope = Pick<Origin, 'project' | 'shortNames'>;
+
+/**
+ * The scope of an app with this history, after a deployment that was requested with `given`. Only an
+ * app that starts in a project prefers that project's services. Any other app may already keep its
+ * data in the app with the exact name, and a silent switch would split that data.
+ */
+export function nameScopeOf(
+  history: readonly { readonly origin?: Origin | null }[],
+  given: NameScope = {},
+): NameScope {
+  const project = given.project ?? history[0]?.origin?.project;
+  if (project === undefined) return {};
+  // A deployment by an earlier release does not repeat the list.
+  const known =
+    history.length === 0
+      ? []
+      : history.find(({ origin }) => origin?.shortNames)?.origin?.shortNames;
+  return { project, ...(known && { shortNames: given.shortNames ?? known }) };
+}

@@ -100,7 +100,9 @@ export function applyProject(
       const assignedAtMs = existsSync(server)
         ? addressTimesOfMesh(localTimes, statuses, before)
         : localTimes;
-      const planned = stepsWithDependencies(project, before, statuses, assignedAtMs, earlier);
+      // On a server of an older release, every app prefers the exact name.
+      const seen = isUpgraded ? before : { ...before, prefersExact: new Set(project.keys()) };
+      const planned = stepsWithDependencies(project, seen, statuses, assignedAtMs, earlier);
       const steps = planned.steps.map((step) => {
         const isPrebuilt = isDigest(written.get(step.app)?.source ?? '');
         return withGateOf(step, gates.get(step.app) ?? {}, isPrebuilt, before);

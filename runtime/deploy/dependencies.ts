@@ -6,7 +6,12 @@ import { portService } from '../mesh/services/services.ts';
 import type { Dependencies } from '../workload/dependencies.fs.ts';
 import type { EarlierRelease } from '../workload/earlier-release.fs.ts';
 import type { AppStatus } from '../workload/mesh-status.ts';
-import { referencesIn, serviceVariable, UNUSED_MARK } from '../workload/services.fs.ts';
+import {
+  clashWarning,
+  referencesIn,
+  serviceVariable,
+  UNUSED_MARK,
+} from '../workload/services.fs.ts';
 import { projectError, type Project } from './apps-file.ts';
 import { stepsOf, type MeshState, type Step } from './steps.ts';
 
@@ -55,6 +60,17 @@ function servicesOf(app: string, project: Project, { plans, manifests }: MeshSta
   return type === 'worker' || schedule !== undefined ? portServices : [app, ...portServices];
 }
 
+const projectOf = (app: string, project: Project, { owners }: MeshState) =>
+  project.get(app)?.project ?? owners?.get(app);
+
+/** The short names of the apps that have an address, and belong to the project `name`. */
+const shortNamesOf = (name: string | undefined, project: Project, mesh: MeshState): string[] =>
+  [...new Set([...project.keys(), ...mesh.plans.keys()])]
+    .filter(
+      (app) => projectOf(app, project, mesh) === name && servicesOf(app, project, mesh).length > 0,
+    )
+    .flatMap((app) => shortNameOf(app, name) ?? []);
+
 /**
  * Like `stepsOf`, but a `${MESH_SERVICE_NAME}` in `env` counts as a dependency, and an app is
  * restarted if one of its instances is older than an address that it needs. Throws
@@ -89,7 +105,22 @@ export function stepsWithDependencies(
   const ordered = new Map(project);
   const dependencies = new Map<string, readonly string[]>();
   const needs = new Map<string, readonly string[]>();
+  const projectNames = new Set(project.values().map((entry) => entry.project));
+  const shortNames = new Map(
+    [...projectNames].map((name) => [name, shortNamesOf(name, project, mesh)]),
+  );
   for (const [app, entry] of project) {
+    const prefersExact = mesh.prefersExact?.has(app) === true;
+    const isOutside = (other: string) => projectOf(other, project, mesh) !== entry.project;
+    for (const name of shortNames.get(entry.project) ?? [])
+      if (
+        prefersExact &&
+        known.has(serviceVariable(name)) &&
+        isOutside(name) &&
+        name !== shortNameOf(app, entry.project)
+      )
+        warnings.push(clashWarning(app, entry.project ?? '', name));
+
     const tables = Object.entries(entry.processes ?? {}).flatMap(([name, one]) =>
       typeof one === 'number' ? [] : [{ apps: [processApp(app, name), app], env: one.env }],
     );
@@ -103,7 +134,9 @@ export function stepsWithDependencies(
           `${name} of ${app} has shell syntax for an address, which the mesh does not expand. Write \${MESH_SERVICE_NAME} to get the address, or start with $$ to keep the text.`,
         );
       return references.flatMap(({ variable, isOptional }) => {
-        const service = known.get(variable) ?? findByShortName(variable, entry.project);
+        const [exact, own] = [known.get(variable), findByShortName(variable, entry.project)];
+        const isExact = prefersExact || (exact && !isOutside(exact.owner));
+        const service = isExact ? (exact ?? own) : (own ?? exact);
         if (service === undefined && !isOptional)
           problems.push(
             `${name} of ${app} uses ${variable}, but no app has that address (write $$ for a literal $ before it)`,
@@ -127,8 +160,12 @@ export function stepsWithDependencies(
     const changes = (needs.get(step.app) ?? [])
       .filter((name) => starts.some((atMs) => atMs < (assignedAtMs.get(name) ?? Infinity)))
       .map((name) => `restart for the new address of ${name}`);
-    if (changes.length === 0) return step;
-    const request = { ...step.request, restart: true };
+    const { origin } = step.request;
+    const request = {
+      ...step.request,
+      ...(changes.length > 0 && { restart: true }),
+      ...(origin && { origin: { ...origin, shortNames: shortNames.get(origin.project) ?? [] } }),
+    };
     return { ...step, changes: [...step.changes, ...changes], request };
   });
   return { steps, dependencies, warnings };

@@ -18,7 +18,7 @@ import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import type { Variables } from '../../actors/workload/ports/instance.ts';
 import { fabricError } from '../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
-import type { Configuration } from '../../machines/workload/plan.ts';
+import type { Configuration, Origin } from '../../machines/workload/plan.ts';
 import { createFileAtomic } from '../system/durable.ts';
 import { secretFolders, type HomePaths } from '../system/home.ts';
 import type { EarlierRelease } from './earlier-release.fs.ts';
@@ -141,16 +141,17 @@ export const createVariables = (
       environment(
         instance: string,
         app: string,
+        origin?: Origin,
       ): Promise<Record<string, string>> | Record<string, string>;
     };
     readonly earlier?: Pick<EarlierRelease, 'expansionOf'>;
   } = {},
 ): Variables => ({
-  async of(record, configuration) {
+  async of(record, configuration, origin) {
     const found = configuration ?? (await fabric.configuration(record.app, record.restart));
-    const addresses = (await services?.environment(record.instance, record.app)) ?? {};
-    // A Procfile process inherits the values of its app.
+    // A Procfile process inherits the values and the project of its app.
     const { partOf = record.app } = await fabric.ties(record.app, record.restart);
+    const addresses = (await services?.environment(record.instance, partOf, origin)) ?? {};
     const expanded = (name: string, stored: string, text: string, kind?: 'file'): string =>
       withAddresses(
         text,

@@ -14,6 +14,10 @@ export const inCapitals = (name: string): string => name.toUpperCase().replaceAl
 /** The variable that contains a service's address. */
 export const serviceVariable = (name: string): string => `MESH_SERVICE_${inCapitals(name)}`;
 
+/** Explains that a short name leads an app to the service `name` instead of its project's own. */
+export const clashWarning = (app: string, project: string, name: string): string =>
+  `In ${app}, ${serviceVariable(name)} is the address of ${name}, not of ${project}-${name}. To reach ${project}-${name}, use ${serviceVariable(`${project}-${name}`)}.`;
+
 /** Values that 0.2.0 stored are not expanded, and those that 0.3.0 stored have no escapes. */
 export type Expansion = 'full' | 'withoutEscapes' | 'none';
 

@@ -3,7 +3,7 @@ import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import type { RefusalCode } from '../../../machines/workload/diagnosis.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
-import type { Configuration } from '../../../machines/workload/plan.ts';
+import type { Configuration, Origin } from '../../../machines/workload/plan.ts';
 import type {
   InstanceChange,
   LaunchSettings,
@@ -100,11 +100,12 @@ export interface Variables {
   /**
    * Rejects with MESH_ERR_FABRIC_SECRET if a secret cannot be decrypted. File secrets are written
    * for this instance and removed with its other files. `configuration` overrides the stored
-   * configuration.
+   * configuration, and `origin` is that of a deployment which has not been published yet.
    */
   of(
     record: Pick<InstanceRecord, 'app' | 'restart' | 'instance'>,
     configuration?: Configuration,
+    origin?: Origin,
   ): Promise<Readonly<Record<string, string>>>;
 }
 

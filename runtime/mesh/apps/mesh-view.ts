@@ -264,6 +264,8 @@ export async function appStatus(
   const all = viewOf(mesh, app);
   const view = { ...all, reports: all.reports.filter((one) => isReachable(mesh, one)) };
   const serviceAddress = mesh.services.tcpAddressOf(app);
+  const { partOf } = view.plan.ties ?? {};
+  const nameClashes = partOf === undefined ? mesh.services.clashesOf(app, view.deployments) : [];
   return {
     app,
     ...(await stateOfApp(mesh, view).catch(failedWith)),
@@ -271,6 +273,7 @@ export async function appStatus(
     signedBy: await signerOf(mesh, view.plan.digest),
     ...(await imageFlag(mesh, view.plan.digest)),
     ...(await gateFields(mesh, view.plan)),
+    ...(nameClashes.length > 0 && { nameClashes }),
     budget: await mesh.fabric.budget(app),
     slots: view.reports,
     endpoints: (await mesh.fabric.endpoints(app)).filter((one) => isReachable(mesh, one)),

@@ -73,6 +73,7 @@ const origin = (z: Z) =>
       subject: z.string().optional(),
       isChanged: z.boolean().optional(),
       project: z.string().optional(),
+      shortNames: z.array(z.string()).optional(),
       userSince: z.string().optional(),
       request: z.string().max(100).optional(),
     })

@@ -46,7 +46,13 @@ function failureExcerpt(lines: readonly string[]): readonly string[] {
  */
 export async function release(
   mesh: MeshParts,
-  { app, digest, version, dataOn }: Pick<PlanRequest, 'app' | 'digest' | 'version' | 'dataOn'>,
+  {
+    app,
+    digest,
+    version,
+    dataOn,
+    origin,
+  }: Pick<PlanRequest, 'app' | 'digest' | 'version' | 'dataOn' | 'origin'>,
   command: readonly string[],
   settings: Configuration | null,
   revoked: AbortSignal = new AbortController().signal,
@@ -55,7 +61,7 @@ export async function release(
   const { variables } = mesh.ports;
   const ports: WorkloadPorts = {
     ...mesh.ports,
-    variables: { of: (record) => variables.of(record, settings ?? undefined) },
+    variables: { of: (record) => variables.of(record, settings ?? undefined, origin) },
   };
   const before = await fabric.history(app);
   if (before.some((one) => one.digest === digest && one.outcome === 'succeeded')) return undefined;
@@ -63,7 +69,7 @@ export async function release(
   const isNew = (await dataHomeOf(fabric, volume)) === undefined;
   const server = isNew ? dataOn : await dataElsewhere(mesh, volume);
   if (server !== undefined && server !== mesh.server) {
-    const body = [{ app, digest, version }, command, settings];
+    const body = [{ app, digest, version, origin }, command, settings];
     const stop = (): void => {
       callServer(mesh, server, '/release-stop', { body: app }).catch((error: unknown) =>
         ports.warn(`stopping the release command of ${app} on ${server}`, error),

@@ -23,7 +23,7 @@ import {
   type SlotReport,
   type SlotState,
 } from '../../../machines/workload/plan.ts';
-import { ENDPOINTS_MAX, SLOTS_PER_APP_MAX } from './limits.ts';
+import { APPS_MAX, ENDPOINTS_MAX, SLOTS_PER_APP_MAX } from './limits.ts';
 
 /** Messages and log tails can be any length, so they are truncated to a useful size. */
 const MESSAGE_CHARACTERS_MAX = 10_000;
@@ -123,6 +123,7 @@ const originSchema: z.ZodType<Origin> = z.object({
   subject: truncateTo(200).exactOptional(),
   isChanged: z.boolean().exactOptional(),
   project: nameSchema.exactOptional(),
+  shortNames: z.array(nameSchema).max(APPS_MAX).exactOptional(),
 });
 
 export const stopSchema = z.strictObject({

@@ -45,7 +45,11 @@ import {
   type SlotReport,
   type Strategy,
 } from '../../../machines/workload/plan.ts';
-import { dataNameOf, withParentChanges } from '../../../machines/workload/related-apps.ts';
+import {
+  dataNameOf,
+  nameScopeOf,
+  withParentChanges,
+} from '../../../machines/workload/related-apps.ts';
 import {
   afterDecision,
   isDeploying,
@@ -892,13 +896,23 @@ function earlierSettings(db: Database, app: string, generation: number) {
 
 /** A redeployment keeps the commit of a digest and the project of an app. */
 function originOf(db: Database, { app, digest }: PlanRow, given?: Origin): Origin | null {
-  const project = given?.project ?? rows.newestDeployment(db, app)?.origin?.project;
-  const origin = project === undefined ? given : { ...given, project };
+  const newest = rows.newestDeployment(db, app);
+  // Only an app of a project needs its whole history.
+  const isInProject = (given?.project ?? newest?.origin?.project) !== undefined;
+  const { shortNames: _wanted, ...author } = given ?? {};
+  const scope = isInProject && nameScopeOf(rows.deploymentRows(db, app), given);
+  const origin = scope ? { ...author, ...scope } : given && author;
   if (origin?.commit !== undefined) return origin;
   const earlier = rows.deploymentsOfDigest(db, app, digest);
   const known = earlier.find((row) => row.origin?.commit !== undefined);
   if (!known?.origin) return origin ?? null;
-  const { by: _by, onBehalfOf: _onBehalfOf, project: _project, ...commit } = known.origin;
+  const {
+    by: _by,
+    onBehalfOf: _onBehalfOf,
+    project: _project,
+    shortNames: _shortNames,
+    ...commit
+  } = known.origin;
   return { ...origin, ...commit };
 }
 

@@ -188,6 +188,10 @@ export async function writeProject(folder: string, outside: string, actors: stri
   for (const app of APPS) await writeApp(folder, app, 1);
   for (const app of ['web', 'chat']) install(join(folder, app), 'pg');
   install(join(folder, 'chat'), 'ws');
+  put(folder, { 'apps.toml': projectFile(outside) });
+}
+
+export function projectFile(outside: string): string {
   const env = Object.entries({ OUTSIDE: outside, ...MOVED_CLOCK });
   const tables = APPS.map((app) =>
     [
@@ -198,5 +202,5 @@ export async function writeProject(folder: string, outside: string, actors: stri
       ...(WITH_CLOCK.includes(app) ? env.map(([name, value]) => `env.${name} = "${value}"`) : []),
     ].join('\n'),
   );
-  put(folder, { 'apps.toml': `${tables.join('\n\n')}\n` });
+  return `${tables.join('\n\n')}\n`;
 }

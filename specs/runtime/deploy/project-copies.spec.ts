@@ -1,0 +1,157 @@
+import { globSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { execa } from 'execa';
+import { parse, stringify } from 'smol-toml';
+import { expect, it } from 'vitest';
+import { nameScopeOf } from '../../../machines/workload/related-apps.ts';
+import { applyProject } from '../../../runtime/index.ts';
+import { serviceVariable } from '../../../runtime/workload/services.fs.ts';
+import { officeFiles } from '../../support/apps/office.ts';
+import { blocksOf } from '../../support/docs/markdown.ts';
+import { deploymentOf, meshWorld } from '../../support/mesh/world.ts';
+import { projectFile } from '../../support/month/apps.ts';
+import { put } from '../../support/scratch.ts';
+
+const ROOT = join(import.meta.dirname, '../../..');
+
+const EXAMPLES = [
+  ...globSync(['README.md', 'docs/*.md'], { cwd: ROOT }).flatMap((page) =>
+    blocksOf(readFileSync(join(ROOT, page), 'utf8'))
+      .filter(({ text }) => /^\[apps\.[\w-]+\]/m.test(text))
+      .map(({ text }) => [page, () => text] as const),
+  ),
+  ['the office', () => officeFiles('1', 1)['apps.toml']] as const,
+  ['the month', () => projectFile('')] as const,
+];
+
+/** Each app keeps its name, kind, ports and dependencies. Its program only prints its addresses. */
+function copyOf(example: string, project: string, prefix: string): string {
+  const apps = Object.entries(parse(example).apps).map(([app, entry]) => {
+    const { type, ports, schedule, after = [] } = entry;
+    const copy = { type, ports, schedule, after: after.map((other) => prefix + other) };
+    return [prefix + app, { source: 'code', ...copy, ...(!schedule && { instances: 0 }) }];
+  });
+  return stringify({ project, apps: Object.fromEntries(apps) });
+}
+
+const variablesIn = (lines: string[]) => Object.fromEntries(lines.map((line) => line.split('=')));
+
+async function projectWorld() {
+  const world = await meshWorld();
+  const mesh = await world.start({ nodes: 1 });
+  put(world.file('code'), {
+    'mesh.json': '{ "health": { "stableMs": 0 } }',
+    Procfile: 'web: sleep 600\nconsole: sh\nrelease: env | grep ^MESH_SERVICE_; true',
+  });
+
+  /** The variables that each app's release command got. */
+  const released = new Map<string, Record<string, string>>();
+  return {
+    mesh,
+    released,
+    /** Resolves to the warnings. */
+    async apply(text: string, options = {}) {
+      const warnings: string[] = [];
+      const onProgress = ({ type, app, logTail, message }) => {
+        if (type === 'warning') warnings.push(message);
+        if (type === 'release.succeeded') released.set(app, variablesIn(logTail));
+      };
+      await applyProject(mesh, { text, file: world.file('apps.toml'), onProgress, ...options });
+      return warnings;
+    },
+    async environmentOf(app: string): Promise<Record<string, string>> {
+      for await (const { file, args, env, cwd } of mesh.exec({ app, command: ['env'] })) {
+        const { stdout } = await execa(file, args, { env, cwd, extendEnv: false, lines: true });
+        return variablesIn(stdout);
+      }
+      throw new Error(`${app} has no environment.`);
+    },
+    [Symbol.asyncDispose]: () => world[Symbol.asyncDispose](),
+  };
+}
+
+it.each(EXAMPLES)('no short name leads out of either copy of %s', async (_, read) => {
+  await using world = await projectWorld();
+  const example = read();
+  await world.apply(copyOf(example, 'live', ''));
+  await world.apply(copyOf(example, 'staging', 'staging-'));
+
+  const apps = (await world.mesh.apps()).map(({ app }) => app);
+  const full = await world.environmentOf(apps.find((app) => !app.startsWith('staging-')));
+  const names = Object.keys(full).filter((name) => /^MESH_SERVICE_(?!STAGING_)/.test(name));
+  const inStaging = (name: string) => name.replace('SERVICE_', 'SERVICE_STAGING_');
+  expect(names).toContain(serviceVariable(Object.keys(parse(example).apps)[0]));
+  expect(new Set(names.flatMap((name) => [full[name], full[inStaging(name)]])).size).toBe(
+    2 * names.length,
+  );
+
+  for (const app of apps) {
+    const own = (name: string) => full[app.startsWith('staging-') ? inStaging(name) : name];
+    const env = await world.environmentOf(app);
+    // The release command runs before the project's later apps exist.
+    const early = world.released.get(app.replace(/-console$/, ''));
+    for (const name of names) {
+      expect(env[name], `${name} in ${app}`).toBe(own(name));
+      expect(env[inStaging(name)], `${name} in ${app}`).toBe(full[inStaging(name)]);
+      expect([own(name), undefined], `${name} in the release of ${app}`).toContain(early[name]);
+    }
+  }
+});
+
+const table = (app: string, lines = '') =>
+  `[apps.${app}]\nsource = "code"\ninstances = 0\n${lines}\n`;
+const LIVE = table('db') + table('search');
+const STAGING = `project = "staging"\n${table('web', 'env.URL = "{address:db}"')}${table('staging-db')}`;
+
+it("deploys the project's own service first, and never falls back to the other one", async () => {
+  await using world = await projectWorld();
+  const { mesh } = world;
+  await world.apply(LIVE);
+  expect(await world.apply(STAGING)).toEqual([]);
+
+  const full = await world.environmentOf('search');
+  expect(world.released.get('web')).toMatchObject({
+    MESH_SERVICE_DB: full.MESH_SERVICE_STAGING_DB,
+    MESH_SERVICE_SEARCH: full.MESH_SERVICE_SEARCH,
+  });
+
+  await deploymentOf(mesh, 'web', (await mesh.restart('web')).generation);
+  expect((await world.environmentOf('web')).URL).toBe(full.MESH_SERVICE_STAGING_DB);
+  expect((await mesh.status('web')).nameClashes).toBeUndefined();
+  await mesh.remove('staging-db');
+  expect(await world.environmentOf('web')).not.toHaveProperty('MESH_SERVICE_DB');
+});
+
+it('keeps the address of an app that existed before its project, and warns', async () => {
+  await using world = await projectWorld();
+  await world.apply(LIVE + table('web'));
+
+  expect(await world.apply(STAGING, { adopt: true })).toEqual([
+    'In web, MESH_SERVICE_DB is the address of db, not of staging-db. To reach staging-db, use MESH_SERVICE_STAGING_DB.',
+  ]);
+  const { MESH_SERVICE_DB } = await world.environmentOf('search');
+  expect((await world.environmentOf('web')).URL).toBe(MESH_SERVICE_DB);
+  expect((await world.mesh.status('web')).nameClashes).toEqual(['db']);
+});
+
+it('prefers an app of the same project that has the exact name', async () => {
+  await using world = await projectWorld();
+  await world.apply(table('search'));
+  expect(await world.apply(STAGING + table('db'))).toEqual([]);
+
+  const { MESH_SERVICE_DB } = await world.environmentOf('search');
+  expect(world.released.get('web').MESH_SERVICE_DB).toBe(MESH_SERVICE_DB);
+  expect((await world.environmentOf('web')).URL).toBe(MESH_SERVICE_DB);
+});
+
+it.each([
+  ['an app of 0.5.0', [{ project: 'staging' }], { project: 'staging' }],
+  [
+    'a new app that 0.5.0 deployed last',
+    [{ project: 'staging' }, { project: 'staging', shortNames: [] }],
+    { project: 'staging', shortNames: ['db'] },
+  ],
+])('does not change which name takes precedence for %s', (_, origins, scope) => {
+  const history = origins.map((origin) => ({ origin }));
+  expect(nameScopeOf(history, { project: 'staging', shortNames: ['db'] })).toEqual(scope);
+});
