@@ -58,6 +58,7 @@ import { serverForVolume } from '../servers/drained.ts';
 import { refuseFullDisks } from '../server-api/server-views.ts';
 import { instanceRows, progressOf, unknownApp, viewOf } from './mesh-view.ts';
 import { release } from '../jobs/one-offs.ts';
+import { outdatedJobWarnings } from '../jobs/outdated-jobs.ts';
 import { authorizeChange, type NextVersion } from './authorize-change.ts';
 import { gateWarnings, refuseLocking, refuseOpening } from './gate-guard.ts';
 import { pruneVersions } from './orphans.ts';
@@ -386,6 +387,13 @@ const noCoordinator = (app: string, digest: string): Error =>
     { details: { app, digest } },
   );
 
+/** What the last draft of a `run` has found. */
+interface Found {
+  readonly manifest: SporeManifest;
+  readonly twin: Plan | undefined;
+  readonly outdated: readonly string[];
+}
+
 async function runApp(mesh: MeshParts, request: RunRequest, signal?: AbortSignal): Promise<Plan> {
   const { app, digest, origin } = request;
   refuseDashboardHost(mesh, request.hosts);
@@ -396,19 +404,23 @@ async function runApp(mesh: MeshParts, request: RunRequest, signal?: AbortSignal
       { details: { app, digest } },
     );
 
-  let found: { manifest: SporeManifest; twin: Plan | undefined } | undefined;
+  let found: Found | undefined;
   const sender = { app, kind: 'deployment', origin, isPatient: true, signal } as const;
   const published = await publish(mesh, sender, async () => {
     const target = await resolvePackage(mesh, request, digest);
     await assertDeployable(mesh, request, target);
     const last = await mesh.fabric.plan(app);
     const { manifest } = target;
-    found = { manifest, twin: last === null ? await twinOf(mesh, manifest) : undefined };
+    const twin = last === null ? await twinOf(mesh, manifest) : undefined;
+    // Only `mesh apply` replaces the variables, and it deploys the jobs itself.
+    const outdated = request.variables ? [] : await outdatedJobWarnings(mesh, request, manifest);
+    found = { manifest, twin, outdated };
     return draftPlan(mesh, request, target, last);
   });
 
-  const plan = found ? withBudgetWarning(published, request, found.manifest) : published;
-  return found?.twin ? retireTwin(mesh, request, plan, found.twin) : plan;
+  const { manifest, twin, outdated } = found as Found;
+  const plan = outdated.reduce(addWarning, withBudgetWarning(published, request, manifest));
+  return twin ? retireTwin(mesh, request, plan, twin) : plan;
 }
 
 interface ResolvedPackage {

@@ -1,0 +1,42 @@
+/** Finds the cron jobs that a deployment of their folder leaves behind. */
+import type { Digest } from '../../../machines/kernel/ids.ts';
+import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
+import type { MeshParts } from '../compose.ts';
+import type { RunRequest } from '../control/mesh-control.ts';
+
+/**
+ * Warns of each job that has the files of one of the app's other versions. Folders are not recorded,
+ * so equal files identify one. The jobs of another project, such as staging, have their own versions.
+ */
+export async function outdatedJobWarnings(
+  { fabric, repo }: MeshParts,
+  { app, onlyData }: Pick<RunRequest, 'app' | 'onlyData'>,
+  { integrity }: SporeManifest,
+): Promise<string[]> {
+  // Whatever is wrong with another package, it must not fail this deployment.
+  const manifestOf = (digest: Digest) => repo.manifest(digest).catch(() => undefined);
+  const history = await fabric.history(app);
+
+  const jobs: { readonly name: string; readonly files: string }[] = [];
+  for (const name of await fabric.apps()) {
+    if (onlyData?.includes(name) === false) continue;
+    const plan = await fabric.plan(name);
+    // A job has no long-running instances.
+    if (name === app || plan?.intent !== 'run' || plan.max > 0) continue;
+    if ((await fabric.history(name))[0]?.origin?.project !== history[0]?.origin?.project) continue;
+    const job = await manifestOf(plan.digest);
+    if (job?.schedule !== undefined && job.integrity.binary_sha256 !== integrity.binary_sha256)
+      jobs.push({ name, files: job.integrity.binary_sha256 });
+  }
+  if (jobs.length === 0) return [];
+
+  const earlier = new Set<string | undefined>();
+  for (const digest of new Set(history.map((one) => one.digest)))
+    earlier.add((await manifestOf(digest))?.integrity.binary_sha256);
+  return jobs
+    .filter(({ files }) => earlier.has(files))
+    .map(
+      ({ name }) =>
+        `The cron job ${name} still runs the files of an earlier version of ${app}. Deploy ${name} too, for example with: mesh apply`,
+    );
+}
