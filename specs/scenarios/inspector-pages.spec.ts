@@ -214,6 +214,10 @@ describe('the dashboard and the inspector in Chromium', needs('chromium'), () =>
     await region('Deployments').getByText('Hello-7 ended before it was healthy.').waitFor();
     await region('Deployments').getByText('Error: no database').waitFor();
     await region('Deployments').getByText('never went live, 1.0.0 kept serving').waitFor();
+    const generations = await region('Deployments')
+      .getByText(/^generation \d+$/)
+      .allInnerTexts();
+    expect(generations).toEqual(['generation 2', 'generation 1']);
     const rows = await region('Environment variables').locator('tbody tr').allInnerTexts();
     expect(rows.map((row) => row.split(/\s+/))).toEqual([
       ['API_URL', '••••••••'],

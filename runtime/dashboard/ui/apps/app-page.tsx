@@ -298,9 +298,10 @@ function Deployment({ app, row }: DeploymentProps) {
     <li class={severity}>
       <div>
         <b>{versionOf(row)}</b>
-        <time class="soft" title={`${day(startedAtMs)}, generation ${generation}`}>
+        <time class="soft" title={day(startedAtMs)}>
           {when(startedAtMs, now.value)}
         </time>
+        <span class="soft">generation {generation}</span>
         {mayChangeApps.value && versionsBefore(app).includes(row) && (
           <RollBack app={app} to={row} />
         )}
