@@ -14,6 +14,7 @@ import type { Cli, OptionValue } from '../command.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
 import { imageOptions } from '../app-options.ts';
+import { commandIn, PROGRAM } from '../output/advised-commands.ts';
 import { onSignals } from '../../library/commands/signals.ts';
 import { readStdin } from '../stdin.ts';
 import { type CommandLine, parseCommandLine } from './command-line.ts';
@@ -48,6 +49,8 @@ export async function runOverSsh(target: Target, cli: Cli): Promise<ExitCode | r
   if (line?.name === 'convert') return args;
   if (line?.name === SETUP_COMMAND) return line.with(line.operands, { host });
   if (line !== undefined) await reportOutcomes(host, line.out);
+  if (line?.name === 'status' && from === undefined && !line.out.json)
+    return status(host, line.isAlias ? line.with(line.operands, {}) : args, cli);
   const renamed = line && (await withFullName(host, line));
   return renamed
     ? forward(host, renamed, parseCommandLine(renamed, cli))
@@ -71,6 +74,15 @@ async function forward(host: string, args: readonly string[], line: CommandLine 
     /^(secret set|backup|restore)/.test(line?.name ?? '') && process.stdin.isTTY;
   const sent = line?.isAlias === true ? line.with(line.operands, {}) : args;
   return withFiles ?? runRemote(host, sent, needsTerminal ? { isTerminal: true } : {});
+}
+
+/** Adds `--host` to the advised commands, which would otherwise run on this computer. */
+function status(host: string, args: readonly string[], cli: Cli): Promise<ExitCode> {
+  const rewrite = (text: string): string =>
+    text.replaceAll(PROGRAM, (program, following: string) =>
+      commandIn(following, cli) ? `mesh --host ${shellWord(host)}` : program,
+    );
+  return runRemote(host, args, { rewrite, isTerminal: hasTerminal() });
 }
 
 async function deploy(host: string, line: CommandLine): Promise<ExitCode> {

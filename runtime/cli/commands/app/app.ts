@@ -10,7 +10,6 @@ import { cliError } from '../../errors.ts';
 import { count } from '../../../library/commands/option-values.ts';
 import { originToRecord, withOrigin } from '../../../deploy/origin.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
-import { shortDigest } from '../../../library/commands/output/format.ts';
 import { formatHistory } from '../../output/history-text.ts';
 
 export const restart: Run = async (invocation) => {
@@ -91,7 +90,7 @@ export const stop: Run = async ({ args, home, out }) => {
   );
   out.data(plan, () => `${plan.app} generation ${String(plan.generation)} stops`);
   out.note(
-    `Stopping ${plan.app}. Its instances finish their requests first. To start it again: mesh run ${plan.app} ${shortDigest(plan.digest)}`,
+    `Stopping ${plan.app}. Its instances finish their requests first. To start it again: mesh restart ${plan.app}`,
   );
 };
 

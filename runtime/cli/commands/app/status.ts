@@ -1,19 +1,18 @@
 import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import type { SlotReport } from '../../../../machines/workload/plan.ts';
-import { earlierWhyCode } from '../../../deploy/earlier-wording.ts';
 import type { EdgeFailure } from '../../../edge/telemetry.ts';
 import type { HostCertificate } from '../../../edge/tls/acme.ts';
 import type { AppDisk } from '../../../dashboard/ui/views.types.ts';
+import { restrictedUser } from '../../../mesh/access/current-user.ts';
 import type { ActorsProblem } from '../../../mesh/actors/actors-control.ts';
 import { connectControl, type ControlClient } from '../../../mesh/control/client.ts';
 import { formatLastGood } from '../../../mesh/data/backup-settings.ts';
 import type { AppStatus } from '../../../workload/mesh-status.ts';
 import { clashWarning } from '../../../workload/services.fs.ts';
-import type { Run } from '../../command.ts';
+import type { Invocation, Run } from '../../command.ts';
 import { noteFailingChannels } from '../notify/failing-channels.ts';
 import { withServerWarnings } from '../../output/all-servers.ts';
 import { formatClaim } from '../../output/app-address.ts';
-import { hintFor } from '../../../deploy/deployment-error.ts';
 import { disksOf, formatDisk, versionBytes } from '../../output/disk-text.ts';
 import { age, byteCount, duration, shortDigest } from '../../../library/commands/output/format.ts';
 import { formatLogFailure, formatAppState } from '../../output/status-text.ts';
@@ -21,6 +20,7 @@ import { formatServing } from '../../output/history-text.ts';
 import { hasIdentities, formatIdentity } from '../../output/identity-text.ts';
 import type { Output } from '../../../library/commands/output/output.ts';
 import { table } from '../../../library/commands/output/table.ts';
+import { adviceFor, FAILING_STATES } from './status-advice.ts';
 
 /** Number of deployments in the text output. `mesh history` lists all of them. */
 const RECENT_DEPLOYMENTS = 5;
@@ -57,12 +57,9 @@ export const run: Run = async (invocation) => {
     ...(problems.has(status.app) && { actorProblems: problems.get(status.app) }),
   }));
   const [status] = apps;
-  if (app === undefined || status === undefined) return listApps(out, apps);
+  if (app === undefined || status === undefined) return listApps(invocation, control, apps);
   out.data(status, (status) => formatStatus(status, Date.now()));
-  const hint = statusHint(status);
-  if (hint !== undefined) out.note(hint);
-  if (status.state === 'stopped')
-    out.note(`To start it again: mesh run ${status.app} ${shortDigest(status.plan.digest)}`);
+  for (const advice of await adviceFor(status, control, invocation.cli)) out.note(advice);
 };
 
 async function actorProblemsOf(control: ControlClient, app: string | undefined) {
@@ -87,8 +84,12 @@ async function noteBackup(control: ControlClient, out: Output): Promise<void> {
   }
 }
 
-function listApps(out: Output, apps: readonly StatusView[]): void {
-  if (apps.length === 0) out.note('No apps are deployed. To deploy one: mesh run shop ./shop');
+async function listApps(
+  { out, cli }: Invocation,
+  control: ControlClient,
+  apps: readonly StatusView[],
+): Promise<void> {
+  if (apps.length === 0) out.note(formatNoApps());
   if (apps.length === 0 && !out.json) return;
   const sorted = sortByUrgency(apps);
   const hasDisk = apps.some(({ disk }) => disk !== undefined);
@@ -119,15 +120,21 @@ function listApps(out: Output, apps: readonly StatusView[]): void {
       }),
     ),
   );
-  for (const status of sorted.slice(0, HINTS_MAX)) {
-    const hint = statusHint(status);
-    if (hint !== undefined) out.note(`${status.app}: ${hint}`);
-  }
+  const failing = sorted.filter(({ state }) => FAILING_STATES.includes(state));
+  for (const status of failing.slice(0, HINTS_MAX))
+    for (const advice of await adviceFor(status, control, cli))
+      out.note(`${status.app}: ${advice}`);
+}
+
+function formatNoApps(): string {
+  const user = restrictedUser();
+  if (user?.may === 'look') return 'No apps are deployed.';
+  const app = user?.apps?.[0] ?? 'shop';
+  return `No apps are deployed. To deploy one: mesh run ${app} ./${app}`;
 }
 
 /** Maximum number of failing apps for which the list prints advice. */
 const HINTS_MAX = 3;
-const FAILING_STATES: readonly AppStatus['state'][] = ['crash_looping', 'failed', 'degraded'];
 
 /** Sorts failing apps first. */
 export function sortByUrgency<App extends Pick<AppStatus, 'app' | 'state'>>(
@@ -136,30 +143,6 @@ export function sortByUrgency<App extends Pick<AppStatus, 'app' | 'state'>>(
   const rank = ({ state }: App): number =>
     FAILING_STATES.indexOf(state) + 1 || FAILING_STATES.length + 1;
   return apps.toSorted((a, b) => rank(a) - rank(b) || a.app.localeCompare(b.app));
-}
-
-/** Returns advice for a failing app, or undefined for any other app. */
-function statusHint(status: AppStatus): string | undefined {
-  const { app, state, why, plan, slots, deployments, isImage } = status;
-  const whyCode = status.whyCode ?? earlierWhyCode(why);
-
-  // If the app's data is unavailable, the reason already includes the commands to run.
-  if (!FAILING_STATES.includes(state) || whyCode === 'volume_unavailable') return undefined;
-  // A deployed job: either a run has failed, or the job cannot run and the reason says what to do.
-  if (state === 'failed' && plan.intent === 'run')
-    return whyCode === 'run_failed'
-      ? `Check its logs: mesh logs ${app}. Run it again: mesh job run ${app}`
-      : undefined;
-
-  const reason = slots.find((slot) => slot.reason !== null)?.reason ?? deployments[0]?.reason;
-  const last = deployments.find(({ outcome }) => outcome === 'succeeded');
-  const canRollBack = deployments.some(
-    ({ outcome, digest }) => outcome === 'succeeded' && digest !== last?.digest,
-  );
-  return (
-    hintFor(reason ?? null, isImage).hint?.replaceAll(/\bAPP\b/g, app) ??
-    `Check its logs: mesh logs ${app}${canRollBack ? `. Roll back to the previous version: mesh rollback ${app}` : ''}`
-  );
 }
 
 /** Number of log lines shown from an instance's last exit. */
