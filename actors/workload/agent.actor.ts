@@ -33,6 +33,7 @@ import {
 } from '../../machines/workload/plan.ts';
 import { childSpec, type ChildSpec } from '../../supervisor/index.ts';
 import { instanceChildSpec, type createInstanceLogic } from './instance.actor.ts';
+import { lastGoodOf } from './last-good.ts';
 import { holdsPort, inUrl } from './own-port.ts';
 import { AGENT_ID, instancePath, instancesPath, agentTreePath, pairId, pairPath } from './paths.ts';
 import { isUnavailable } from './ports/fabric.ts';
@@ -405,9 +406,13 @@ export function createAgentAppLogic(
     managers.set(pairId(slot), manager);
     return manager;
   };
+  const startedAtMs = ports.clock.now();
   const actors: PairBindings = {
     crash,
-    recoverSlot: fromPromise(({ input, signal }) => managerOf(input).recover(signal)),
+    recoverSlot: fromPromise(async ({ input, signal }) => {
+      const found = await managerOf(input).recover(signal);
+      return { found, lastGood: await lastGoodOf(ports.fabric, input.slot, found, startedAtMs) };
+    }),
     unpackFiles: fromPromise(({ input, signal }) => unpackFiles(ports, input, signal)),
     recordInstance: fromPromise(({ input }) => recordInstance(ports, input.slot, input.goal)),
     switchTraffic: fromPromise(({ input, signal }) => switchTraffic(ports, input, signal)),

@@ -69,6 +69,11 @@ export interface AgentAppContext extends Omit<AgentAppInput, 'remembered'> {
   /** The active instance holds a fixed port, so no other instance can start while it runs. */
   readonly holdsPort: boolean;
   readonly lastServed: SlotInstance | null;
+  /**
+   * The revision to start before the assigned one, because a restart during a deployment left the
+   * slot empty. It gets one attempt, and its failure does not count against the deployment.
+   */
+  readonly lastGood: Goal | null;
   /** IDs of instances that were told to stop and have not exited yet. */
   readonly retiring: readonly string[];
   /** Consecutive failures; see STABLE_AFTER_MS. */
@@ -105,6 +110,9 @@ export type StopEvent = 'drain' | 'abort';
 
 /** The result of switching traffic to an instance. */
 export type Switch = Pick<AgentAppContext, 'trialMs' | 'holdsPort'>;
+
+/** What a slot finds in the fabric when its actor starts. */
+type Recovery = Pick<AgentAppContext, 'lastGood'> & { readonly found: readonly InstanceRecord[] };
 
 type UnsentReport = Omit<SlotReport, 'updatedAtMs'>;
 
@@ -151,8 +159,10 @@ const isSameRevision = (a: Revision, b: Revision): boolean =>
 export function goalOf({
   desired,
   lastServed,
-}: Pick<AgentAppContext, 'desired' | 'lastServed'>): Goal | null {
+  lastGood,
+}: Pick<AgentAppContext, 'desired' | 'lastServed' | 'lastGood'>): Goal | null {
   if (desired === null) return null;
+  if (lastGood) return lastGood;
   const { digest, restart, generation, version, permission } = desired;
   if (permission !== 'hold')
     return { digest, restart, generation, version, mayServe: permission === 'serve' };
@@ -324,18 +334,21 @@ export const forgetActive = (
 });
 
 /** Records that the candidate exited or never started. */
-const failCandidate = (
-  context: Pick<AgentAppContext, 'desired' | 'lastServed' | 'failures'>,
+function failCandidate(
+  context: Pick<AgentAppContext, 'desired' | 'lastServed' | 'lastGood' | 'failures'>,
   { reason, jitter }: InstanceEnd,
-) => ({
-  candidate: null,
-  failures: context.failures + 1,
-  waitMs: null,
-  hadServed: false,
-  failedGeneration: goalOf(context)?.generation ?? 0,
-  jitter,
-  reason,
-});
+): Partial<AgentAppContext> {
+  if (context.lastGood) return { candidate: null, lastGood: null };
+  return {
+    candidate: null,
+    failures: context.failures + 1,
+    waitMs: null,
+    hadServed: false,
+    failedGeneration: goalOf(context)?.generation ?? 0,
+    jitter,
+    reason,
+  };
+}
 
 function stateOf(context: AgentAppContext): SlotState {
   const { phase, desired, active } = context;
@@ -344,6 +357,8 @@ function stateOf(context: AgentAppContext): SlotState {
   // This applies even while an instance is serving, because it is likely to crash again within
   // seconds.
   if (isCrashLooping(context)) return 'crash_looping';
+  // The rollout would take this for the new revision, and let the other slots switch.
+  if (phase === 'candidate_ready' && context.lastGood) return 'launching';
   if (phase !== 'serving') return phase;
   const isDesired = desired !== null && active !== null && isSameRevision(active, desired);
   return isDesired ? 'serving' : 'pending';
@@ -369,6 +384,8 @@ function reportKeyOf(context: AgentAppContext): string {
  * reporting.
  */
 const CANDIDATE_TIMEOUT_MS = 600_000;
+/** The last good revision must leave most of the rollout's PHASE_TIMEOUT_MS to the new one. */
+const LAST_GOOD_TIMEOUT_MS = 180_000;
 /** Longer than the maximum drain and stop timeouts in a manifest (one hour each). */
 export const LEAVE_TIMEOUT_MS = 7_500_000;
 /**
@@ -453,7 +470,7 @@ export const agentAppMachine = setup({
   types: {} as { input: AgentAppInput; context: AgentAppContext; events: AgentAppEvent },
   actors: {
     crash,
-    recoverSlot: unbound<readonly InstanceRecord[], { slot: Slot }>('recoverSlot'),
+    recoverSlot: unbound<Recovery, { slot: Slot }>('recoverSlot'),
     unpackFiles: unbound<void, { slot: Slot; goal: Goal | null }>('unpackFiles'),
     recordInstance: unbound<InstanceRecord, { slot: Slot; goal: Goal | null }>('recordInstance'),
     switchTraffic: unbound<
@@ -473,9 +490,10 @@ export const agentAppMachine = setup({
       desired,
       ...(desired && newGeneration(context, desired)),
     })),
-    assignFound: assign(({ context }, { found }: { found: readonly InstanceRecord[] }) =>
-      recoveredFrom(found, context),
-    ),
+    assignFound: assign(({ context }, { found, lastGood }: Recovery) => ({
+      ...recoveredFrom(found, context),
+      lastGood,
+    })),
     assignCandidate: assign((_, { record }: { record: InstanceRecord }) => ({
       candidate: slotInstanceOf(record),
     })),
@@ -486,7 +504,7 @@ export const agentAppMachine = setup({
       retiring: retire(context.retiring, context.active),
       reason: isCrashLooping(context) ? context.reason : null,
     })),
-    assignSwitch: assign((_, done: Switch) => done),
+    assignSwitch: assign((_, done: Switch) => ({ ...done, lastGood: null })),
     beginTrial: assign(({ context }) => ({
       active: context.candidate,
       lastServed: context.candidate,
@@ -509,6 +527,7 @@ export const agentAppMachine = setup({
     retireAll: assign(({ context }) => ({
       active: null,
       candidate: null,
+      lastGood: null,
       retiring: retire(context.retiring, context.active, context.candidate),
     })),
     retireCandidate: assign(({ context }) => ({
@@ -556,7 +575,8 @@ export const agentAppMachine = setup({
     backoff: ({ context }) => context.waitMs ?? backoffMs(context),
     trial: ({ context }) => context.trialMs,
     STABLE_AFTER_MS: ({ context }) => stableAfterMs(context),
-    CANDIDATE_TIMEOUT_MS,
+    CANDIDATE_TIMEOUT_MS: ({ context }) =>
+      context.lastGood ? LAST_GOOD_TIMEOUT_MS : CANDIDATE_TIMEOUT_MS,
     LEAVE_TIMEOUT_MS,
     UNPACK_TIMEOUT_MS,
     FABRIC_TIMEOUT_MS,
@@ -571,6 +591,7 @@ export const agentAppMachine = setup({
     active: null,
     candidate: null,
     standby: null,
+    lastGood: null,
     trialMs: 0,
     holdsPort: false,
     retiring: [],
@@ -602,7 +623,7 @@ export const agentAppMachine = setup({
         onDone: {
           target: 'adopting',
           actions: [
-            { type: 'assignFound', params: ({ event }) => ({ found: event.output }) },
+            { type: 'assignFound', params: ({ event }) => event.output },
             { type: 'adoptFound', params: ({ context }) => ({ active: context.active }) },
             {
               type: 'stopInstances',

@@ -28,7 +28,10 @@ const model: typeof agentAppModel = {
     ...agentAppModel.samples,
     { type: 'instance.ended', instance: LEFT.instance, reason: null, jitter: 0 },
   ],
-  outputs: { ...agentAppModel.outputs, recoverSlot: [[], [SERVED], [SERVED, LEFT]] },
+  outputs: {
+    ...agentAppModel.outputs,
+    recoverSlot: [[], [SERVED], [SERVED, LEFT]].map((found) => ({ found, lastGood: null })),
+  },
 };
 
 const contextOf = (snapshot: AnyMachineSnapshot): AgentAppContext =>

@@ -75,7 +75,7 @@ export const agentAppModel: ModelOptions<typeof agentAppMachine> = {
     { type: 'mesh.stop' },
   ],
   outputs: {
-    recoverSlot: [[], [SERVED]],
+    recoverSlot: [[], [SERVED]].map((found) => ({ found, lastGood: null })),
     switchTraffic: ({ to, from }: { to: SlotInstance | null; from: SlotInstance | null }) =>
       to?.digest === DIGEST_B && from !== null
         ? [SWITCHED, { ...SWITCHED, trialMs: TRIAL_MS }]

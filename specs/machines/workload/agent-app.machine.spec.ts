@@ -3,6 +3,7 @@ import {
   agentAppMachine,
   CRASH_LOOP_FAILURES,
   forgetActive,
+  goalOf,
   restoredStateOf,
   retire,
   stableAfterMs,
@@ -40,6 +41,7 @@ const isWanted = (context, one) =>
 const isRejected = ({ desired, failedGeneration }) =>
   has(desired, { permission: 'launch', generation: failedGeneration });
 const isExclusive = ({ desired, holdsPort }) => holdsPort || desired?.strategy === 'stop_first';
+const recovery = (...found) => ({ found, lastGood: null });
 const reported = (s) => s.last('report').report;
 
 /** What a slot reports in each state of the machine. */
@@ -62,7 +64,7 @@ const restartWith = (strategy: string, holdsPort: boolean) => ({
   samples: agentAppModel.samples.filter(({ instance }) => instance && instance !== 'hello-b'),
   outputs: {
     ...agentAppModel.outputs,
-    recoverSlot: [[SERVED], [SERVED, instanceRecord({ instance: 'unproven' })]],
+    recoverSlot: [recovery(SERVED), recovery(SERVED, instanceRecord({ instance: 'unproven' }))],
     switchTraffic: [{ trialMs: 0, holdsPort }],
   },
   serialize: ({ active, candidate, retiring, failures }) => [
@@ -196,7 +198,7 @@ machineSuite(agentAppMachine, {
       (s) => s.last('switchTraffic').to === s.before.standby,
     ),
     'stops an unproven instance that it finds after a restart': when(
-      (s) => s.on === 'done recoverSlot' && s.event.output.length === 2,
+      (s) => s.on === 'done recoverSlot' && s.event.output.found.length === 2,
       (s) => stopped(s, 'drain').includes('unproven'),
     ),
     'counts a restart exactly when the serving instance ends': iff(
@@ -306,7 +308,7 @@ describe('agent-app, after a restart,', () => {
       { instance: 'unproven', generation: 3, role: 'candidate' },
       { instance: 'unstarted', generation: 3, process: null },
     ].map((fields) => ({ ...SERVED, ...fields }));
-    expect(contextAfter(agentAppMachine, input, { done: found })).toMatchObject({
+    expect(contextAfter(agentAppMachine, input, { done: recovery(...found) })).toMatchObject({
       active: { instance: 'newest' },
       retiring: ['older', 'earlier', 'unproven', 'unstarted'],
     });
@@ -330,7 +332,7 @@ describe('agent-app, after a restart,', () => {
     ['at most 30 s', { failures: 99 }, null, 30_000],
   ])('waits %s', (_, fields, waitMs, backoff) => {
     const next = { ...input, remembered: crashed(fields, waitMs) };
-    expect(timersAfter(agentAppMachine, next, { done: [] })).toContain(backoff);
+    expect(timersAfter(agentAppMachine, next, { done: recovery() })).toContain(backoff);
   });
 });
 
@@ -342,16 +344,33 @@ describe('agent-app', () => {
     const desired = assignment({ strategy, permission: 'serve' });
     const process = { pid: 1, startTicks: 1, bootId: 'boot', token: 'token' };
     const found = instanceRecord({ role: 'candidate', generation: desired.generation, process });
-    const context = contextAfter(agentAppMachine, { slot: SLOT, desired }, { done: [found] });
+    const context = contextAfter(
+      agentAppMachine,
+      { slot: SLOT, desired },
+      { done: recovery(found) },
+    );
     expect(context.retiring).toHaveLength(retired);
     expect(context.active?.instance).toBe(retired ? undefined : found.instance);
+  });
+
+  it('does not start the last good revision of an app that was stopped in the meantime', () => {
+    const lastGood = { ...assignment(), mayServe: true };
+    const context = contextAfter(
+      agentAppMachine,
+      { slot: SLOT, desired: assignment({ generation: 2, restart: 1 }) },
+      { done: { found: [], lastGood } },
+      { done: instanceRecord() },
+      { type: 'assign', desired: null },
+      { type: 'assign', desired: assignment({ generation: 4, restart: 2 }) },
+    );
+    expect(goalOf(context)).toMatchObject({ generation: 4 });
   });
 
   it('records MESH_ERR_INSTANCE_SILENT for a candidate that times out without reporting', () => {
     const context = contextAfter(
       agentAppMachine,
       { slot: SLOT, desired: assignment() },
-      { done: [] },
+      { done: recovery() },
       { done: instanceRecord() },
       { after: 'CANDIDATE_TIMEOUT_MS' },
     );

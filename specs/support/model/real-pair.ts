@@ -264,7 +264,7 @@ export async function walkForReal(
   const texts = states.map(({ value }) => stateText(value));
   const recovered = events.find(({ type }) => /^xstate\.done\..*\.recovering$/.test(type));
   pair.due = events.slice(0, 1);
-  await pair.begin((recovered?.['output'] as readonly InstanceRecord[] | undefined) ?? []);
+  await pair.begin((recovered?.['output'] as { found: InstanceRecord[] } | undefined)?.found ?? []);
   let [isByItself, stoodAt] = [false, 0];
   for (const [at, event] of events.entries()) {
     const launched = launchedBy(event);

@@ -39,6 +39,7 @@ async function runtime(world) {
     clock: world.clock,
     random: { hex: () => '00', fraction: () => 0 },
     fabric: {
+      history: async () => [],
       instances: async () => world.records,
       recordInstance: async (record: InstanceRecord) => {
         world.tried.push(record);

@@ -41,7 +41,7 @@ function fabricOf(gates: Gates, walker: Walker, settings: { stableMs: number }):
   return {
     history: async () => [],
     instances: async () =>
-      walker.snapshot().value === 'recovering' ? gates.wait('recoverSlot') : [],
+      walker.snapshot().value === 'recovering' ? (await gates.wait('recoverSlot')).found : [],
     recordInstance: () => gates.wait('recordInstance'),
     promote: async () => {
       settings.stableMs = (await gates.wait('switchTraffic')).trialMs;
