@@ -12,7 +12,7 @@ import { runWorlds } from './outages.ts';
 import type { RunResult } from './world.ts';
 
 const USAGE =
-  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]] [--releases [--modes LIST] [--without-schemas]] [--operators [--modes LIST]]';
+  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]] [--releases [--modes LIST] [--without-schemas]] [--operators [--modes LIST]] [--commands [--modes LIST]]';
 /** Beyond this one run takes hours and gigabytes. */
 const PEERS_MAX = 1000;
 const SEEDS_MAX = 1_000_000;
@@ -44,6 +44,7 @@ function parseOptions(args: readonly string[]) {
       xstate: { type: 'boolean', default: false },
       releases: { type: 'boolean', default: false },
       operators: { type: 'boolean', default: false },
+      commands: { type: 'boolean', default: false },
       'without-schemas': { type: 'boolean', default: false },
       modes: { type: 'string' },
       with: { type: 'string' },
@@ -71,6 +72,8 @@ function parseOptions(args: readonly string[]) {
     isReleases: values.releases,
     /** What operators see of keyed actors, instead of peers. */
     isOperators: values.operators,
+    /** Overlapping deployment commands instead of peers. */
+    isCommands: values.commands,
     hasSchemas: !values['without-schemas'],
     modes: values.modes,
     withFeatures: values.with,
@@ -161,6 +164,7 @@ async function main(options: Options): Promise<number> {
   if (options.isReleases) return (await import('./releases/command.ts')).runReleaseSeeds(options);
   if (options.isOperators)
     return (await import('./operators/command.ts')).runOperatorSeeds(options);
+  if (options.isCommands) return (await import('./commands/command.ts')).runCommandSeeds(options);
   const most = options.peers < LARGE_PEERS ? THREADS_MAX : 1;
   const threads = Math.min(options.seeds, availableParallelism(), most);
   const runners = Array.from({ length: threads }, () => createRunner(options));

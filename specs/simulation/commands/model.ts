@@ -1,0 +1,187 @@
+/**
+ * What the commands mean when they run one at a time. It shares no code with the mesh. A history is right if this model, given
+ * the commands in a permitted order and with their exit codes, ends in the state that the mesh has stored.
+ */
+import { hostOf, isAdjustment, isDecision, isDeployment, isRemoval } from './commands.ts';
+import { KINDS } from './packages.ts';
+
+/** `good` lists the versions that a rollback can return to, with the current one last. */
+const NO_APP = {
+  intent: 'absent',
+  version: undefined,
+  kind: undefined,
+  good: [],
+  instances: undefined,
+  workers: 1,
+  /** Scaling the worker of a stopped app starts only the worker. */
+  isWorkerAlone: false,
+  host: undefined,
+  once: undefined,
+};
+const NO_SETTINGS = { variables: [], secret: undefined, hasUrl: false };
+const EMPTY = { ...NO_APP, ...NO_SETTINGS, hasDatabase: false };
+
+const hasWorker = ({ kind }) => KINDS[kind]?.worker !== false;
+const exists = ({ intent }) => intent !== 'absent';
+const stopped = (state) =>
+  exists(state) ? { ...state, intent: 'stop', isWorkerAlone: false } : state;
+
+function withVersion(state, { version, kind, once }, earlier = state.good) {
+  return {
+    ...state,
+    intent: 'run',
+    version,
+    kind,
+    once,
+    instances: state.instances ?? 1,
+    workers: hasWorker(state) ? state.workers : 1,
+    good: [...earlier, { version, kind, once }],
+  };
+}
+
+function deploy(state, { number, kind, hasHost, hasOnce }) {
+  const next = withVersion(state, {
+    version: number,
+    kind,
+    once: hasOnce ? `${number}` : undefined,
+  });
+  return hasHost ? { ...next, host: hostOf(number) } : next;
+}
+
+/** An app whose first deployment did not succeed starts with that version. */
+const started = (state) =>
+  exists(state) &&
+  (state.good.length > 0 ? { ...state, intent: 'run' } : withVersion(state, state));
+
+const withApi = (state, { hasApi, number }) => (hasApi ? { ...state, api: number } : state);
+const removed = (state) => ({ ...state, ...NO_APP, ...NO_SETTINGS });
+
+/** Each returns the state after a success, or false if the command must be refused. */
+const EFFECTS = {
+  run: deploy,
+  'git push': deploy,
+  apply: (state, call) => ({
+    ...withApi(deploy(state, call), call),
+    variables: [`FILE_${call.number}`],
+    host: call.hasHost ? hostOf(call.number) : undefined,
+  }),
+  rollback: (state) =>
+    state.good.length > 1 && withVersion(state, state.good.at(-2), state.good.slice(0, -2)),
+  stop: (state) => exists(state) && stopped(state),
+  rm: (state) => exists(state) && removed(state),
+  'rm --data': (state) =>
+    exists(state)
+      ? { ...removed(state), volume: undefined }
+      : state.hasData && { ...state, volume: undefined },
+  restart: started,
+  scale: (state, { number }) => exists(state) && { ...started(state), instances: number },
+  'scale worker': (state, { number }) =>
+    exists(state) && { ...state, workers: number, isWorkerAlone: true },
+  'env set': (state, { number }) => ({
+    ...state,
+    variables: [...state.variables, `NAME_${number}`],
+  }),
+  'secret set': (state, { number }) => ({ ...state, secret: `${number}` }),
+  'db add': (state) => ({ ...state, hasDatabase: true, hasUrl: true }),
+  'data import': (state, { number }) => ({ ...state, volume: `${number}` }),
+};
+
+/** The states between the steps of a command that the client performs in several calls. */
+const STAGES = {
+  apply: (state, call) => [withApi(state, call)],
+  rm: (state) => [stopped(state), { ...stopped(state), workers: 1 }],
+  'rm --data': (state) => [...STAGES.rm(state), removed(state)],
+  'db add': (state) => [{ ...state, hasDatabase: true }],
+  'data import': (state, call) => [stopped(state), stopped(EFFECTS[call.name](state, call))],
+};
+
+export const overlaps = (a, b) => a !== b && a.beganMs <= b.endedMs && b.beganMs <= a.endedMs;
+export const isEarlier = (a, b) => a.beganMs < b.beganMs;
+
+/** The deployments that were unfinished when `call` began, and did not succeed. */
+const unfinishedAt = (call, calls) =>
+  calls.filter(
+    (other) =>
+      isDeployment(other) &&
+      other.outcome !== 'succeeded' &&
+      isEarlier(other, call) &&
+      (overlaps(other, call) || other.outcome === 'unknown'),
+  );
+
+function afterSuccess(state, call, calls) {
+  const next = EFFECTS[call.name](state, call);
+  const unfinished = unfinishedAt(call, calls);
+  if (unfinished.length === 0 || !isDecision(call)) return [next];
+  // A first deployment can be cancelled although its app does not exist yet.
+  if (call.name !== 'rollback') return next ? [next] : [state, isRemoval(call) && removed(state)];
+
+  const previous = calls.findLast((other) => !isAdjustment(other) && isEarlier(other, call));
+  const onlyCancels = previous.outcome === 'replaced' && unfinished.includes(previous);
+  return onlyCancels ? [state] : [state, next];
+}
+
+/** The states that `call` may leave, given its outcome. */
+function statesAfter(state, call, calls) {
+  const { name, kind, outcome } = call;
+  const next = EFFECTS[name](state, call);
+  const stages = STAGES[name]?.(state, call) ?? [];
+  // A first deployment that does not succeed may leave a stopped app.
+  const registered = kind &&
+    state.good.length === 0 && {
+      ...state,
+      intent: 'stop',
+      version: call.number,
+      kind,
+      instances: 1,
+    };
+
+  if (outcome === 'succeeded') return afterSuccess(state, call, calls);
+  if (outcome === 'refused') return [(!next || name === 'scale worker') && state];
+  if (outcome === 'unknown') return [state, registered, !KINDS[kind]?.isBad && next, ...stages];
+  if (outcome === 'failed' || isDeployment(call)) return [state, registered];
+  // `stop` ends the rollout of an adjustment but keeps its values, and a newer decision takes over from `rm` at any step.
+  return isAdjustment(call) ? [state, next] : [state, ...stages];
+}
+
+/** Commands take effect in the order of their requests, except that an adjustment may overtake one that deploys nothing. */
+function mustPrecede(a, b): boolean {
+  if (!isEarlier(a, b)) return false;
+  if (!overlaps(a, b) && a.outcome !== 'unknown') return true;
+  if (a.outcome === 'refused' || b.outcome === 'refused') return false;
+  return isDeployment(a) || !isAdjustment(b);
+}
+
+function* endsOf(state, left, calls, precedes) {
+  if (left.length === 0) yield state;
+  for (const call of left.filter((one) => !left.some((other) => precedes(other, one)))) {
+    const rest = left.filter((other) => other !== call);
+    for (const next of statesAfter(state, call, calls).filter(Boolean))
+      yield* endsOf(next, rest, calls, precedes);
+  }
+}
+
+/** Lists the fields in which `stored` differs from the model's state. */
+function differences(state, stored): string[] {
+  const expected = {
+    ...state,
+    variables: state.variables.toSorted().join(),
+    workers:
+      (state.intent === 'run' || state.isWorkerAlone) && hasWorker(state) ? state.workers : 0,
+  };
+  return Object.keys(stored)
+    .filter((field) => expected[field] !== stored[field])
+    .map((field) => `${field} is ${stored[field]}, not ${expected[field]}`);
+}
+
+/**
+ * Returns the differences between `stored` and the closest state that the calls permit, or undefined if no order explains their
+ * exit codes.
+ */
+export function compareWithModel({ setUp, hasVolume }, calls, stored): string[] | undefined {
+  const empty = { ...EMPTY, hasData: hasVolume };
+  const start = setUp.reduce((state, command) => EFFECTS[command.name](state, command), empty);
+  return endsOf(start, calls, calls, mustPrecede)
+    .map((state) => differences(state, stored))
+    .toArray()
+    .toSorted((a, b) => a.length - b.length)[0];
+}

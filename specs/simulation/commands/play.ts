@@ -1,0 +1,164 @@
+/** Plays one history, and records what `rules.ts` needs. */
+import { seeded } from '../../support/seeded.ts';
+import { nameOf, perform } from './commands.ts';
+import { Pause } from './pause.ts';
+import { clock, finish, runFor, runUntil } from './virtual-time.ts';
+import { World } from './world.ts';
+
+const SAMPLE_MS = 500;
+/** Longer than the stable time, and than the interval of alerts. */
+const SETTLE_MS = 12_000;
+const SETTLE_ROUNDS = 10;
+/** Longer than the default `--timeout`. */
+const COMMAND_MS = 700_000;
+/** After a reboot, the pause lasts until the last good version has had time to start again. */
+const AFTER_REBOOT_MS = 10_000;
+
+const isOver = ({ exitCode }) => exitCode !== undefined;
+const codesOf = (error) => (error?.code ? [error.code, ...codesOf(error.cause)] : []);
+
+class Player {
+  readonly #world: World;
+  readonly #history;
+  readonly calls = [];
+  readonly samples = [];
+  outage;
+
+  constructor(world: World, history) {
+    this.#world = world;
+    this.#history = history;
+  }
+
+  #begin(command) {
+    const world = this.#world;
+    const chosen = world.servers[command.server];
+    const server = chosen?.mesh ? chosen : world.ask((_, one) => one);
+    const call = {
+      ...command,
+      server: server.name,
+      isOnPrevious: server.product.isPrevious,
+      beganMs: clock.now(),
+      endedMs: Infinity,
+    };
+    world.note(`${nameOf(call)} on ${server.name}`);
+
+    // A push may wait for another one, and the mesh learns of it only after its build.
+    const onPacked = () => (call.beganMs = clock.now());
+    void perform(server, command, this.#history.hasVolume, onPacked).then((result) => {
+      const serving = world.live.length > 0 ? world.serving() : [];
+      Object.assign(call, result, { codes: codesOf(result.error), endedMs: clock.now(), serving });
+      world.note(`${nameOf(call)} exits with ${call.exitCode} ${JSON.stringify(call.error) ?? ''}`);
+    });
+    return call;
+  }
+
+  async alone(command) {
+    const call = this.#begin(command);
+    await runUntil(() => isOver(call), COMMAND_MS);
+    await runFor(100);
+    return call;
+  }
+
+  async #crash({ isReboot, downMs }): Promise<void> {
+    const world = this.#world;
+    const { leader } = world;
+    world.note(`${leader.name} ${isReboot ? 'reboots' : 'is killed'}`);
+    this.outage = { server: leader.name, isReboot, fromMs: clock.now(), toMs: Infinity };
+    const killed = leader.kill();
+    if (isReboot) leader.programs.killAll();
+    await finish(killed, 'The kill');
+    await runFor(downMs);
+    this.outage.hasNewLeader = world.leader !== leader;
+    await leader.start();
+    this.outage.toMs = clock.now();
+    world.note(`${leader.name} is back, and ${world.leader.name} leads`);
+    await runFor(isReboot ? AFTER_REBOOT_MS : 100);
+  }
+
+  async overlap(): Promise<void> {
+    const world = this.#world;
+    const { commands, step, fault, gapMs } = this.#history;
+    const digests = world.running('web').map(({ env }) => env.MESH_DIGEST);
+    const pause = (world.pause = new Pause(step, digests));
+    const sampling = setInterval(() => {
+      if (world.live.length > 0) this.samples.push({ atMs: clock.now(), serving: world.serving() });
+    }, SAMPLE_MS);
+
+    for (const [at, command] of commands.entries()) {
+      if (fault?.at === at) await this.#crash(fault);
+      const call = this.#begin(command);
+      this.calls.push(call);
+      const isWaiting = () => isOver(call) || (at === 0 && pause.isReached);
+      await runUntil(isWaiting, at > 0 && step ? gapMs : COMMAND_MS);
+      // `stop` returns before its instances drain.
+      await runUntil(() => at === 0 && pause.isReached, 1_000);
+      if (!pause.isReached) pause.resume();
+      await runFor(100);
+    }
+    if (fault?.at === commands.length) await this.#crash(fault);
+    world.note('the pause ends');
+    pause.resume();
+    await runUntil(() => this.calls.every(isOver), COMMAND_MS);
+    await this.settle();
+    clearInterval(sampling);
+  }
+
+  async settle(): Promise<void> {
+    for (let round = 0; round < SETTLE_ROUNDS; round++) {
+      await runFor(SETTLE_MS);
+      const apps = await this.query((mesh) => mesh.apps());
+      if (apps.every(({ state }) => state !== 'deploying')) return;
+    }
+  }
+
+  query(query) {
+    return finish(this.#world.ask(query), 'A query');
+  }
+}
+
+/** `products` has the loaded product of each release that the history needs. */
+export async function play(history, products) {
+  Math.random = seeded(history.seed);
+  await using world = new World(history);
+  await world.start(history.releases.map((release) => products[release]));
+  const player = new Player(world, history);
+  for (const command of history.setUp) {
+    const { exitCode, printed } = await player.alone(command);
+    if (exitCode !== 0) throw new Error(`${nameOf(command)} failed in the set-up: ${printed}`);
+  }
+  await runFor(1_000);
+
+  const firstLeader = world.leader;
+  await player.overlap();
+  const { calls, samples, outage } = player;
+  const entries = await player.query((_, { fabric }) => fabric.history('shop'));
+  const { troubles: incidents } = await player.query((mesh) => mesh.notices());
+  for (const { generation, version, outcome, reason } of entries.toReversed())
+    world.note(`generation ${generation}: ${version} ${outcome} ${reason?.message ?? ''}`);
+
+  const observe = async (count: number) => ({
+    calls: calls.slice(0, count),
+    stored: await world.stored(),
+    running: { web: world.running('web'), worker: world.running('worker') },
+  });
+  const ends = [await observe(calls.length)];
+  for (const command of history.epilogue) {
+    calls.push(await player.alone(command));
+    await player.settle();
+    ends.push(await observe(calls.length));
+  }
+
+  return {
+    history,
+    calls,
+    samples,
+    outage,
+    entries,
+    incidents,
+    ends,
+    releases: world.releases,
+    trace: world.trace,
+    wasPaused: world.pause.isReached,
+    hadPreviousLeader: [firstLeader, world.leader].some(({ product }) => product.isPrevious),
+  };
+}

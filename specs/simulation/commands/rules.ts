@@ -1,0 +1,209 @@
+/** The rules of `specs/simulation/README.md`. Each yields what is wrong with a played history, as a kind and its details. */
+import { isAdjustment, isDecision, isDeployment, isRemoval, nameOf, stopsApp } from './commands.ts';
+import { compareWithModel, isEarlier, overlaps } from './model.ts';
+import { CAUSE, KINDS } from './packages.ts';
+import { versionOf } from './programs.ts';
+
+const LOST_CONTACT = /CONTROL_(DISCONNECTED|UNREACHABLE)|MACHINE_SILENT/;
+const FAILURE = /RELEASE|DEPLOYMENT_(REVERTED|FAILED)/;
+/** How long an app may be unavailable after its server is back. */
+const RESTART_MS = 5_000;
+
+const isBad = ({ kind }) => KINDS[kind]?.isBad === true;
+const hasCode = ({ codes = [] }, pattern: RegExp) => codes.some((code) => pattern.test(code));
+const isDuring = (outage, fromMs: number, toMs: number) =>
+  outage !== undefined && fromMs <= outage.toMs && outage.fromMs <= toMs;
+const summaryOf = (call) => `${nameOf(call)}: ${call.error?.message ?? call.exitCode}`;
+
+/** What an operator concludes from the end of a command. */
+export function outcomeOf(call, outage): string {
+  if (call.exitCode === 0) return 'succeeded';
+  if (call.exitCode === undefined) return 'unknown';
+  if (isDuring(outage, call.beganMs, call.endedMs) && hasCode(call, LOST_CONTACT)) return 'unknown';
+  return { 3: 'refused', 6: 'replaced' }[call.exitCode] ?? 'failed';
+}
+
+function* changesNotCopies({ history, ends }) {
+  for (const { calls, stored } of ends) {
+    const found = compareWithModel(history, calls, stored);
+    if (found?.length === 0) continue;
+    const kind = found ? `wrong ${found[0].split(' ')[0]}` : 'no order explains the exit codes';
+    yield [kind, found?.join('; ') ?? ''];
+    return;
+  }
+}
+
+function* newestWins({ calls }) {
+  for (const call of calls.filter(({ outcome }) => outcome === 'succeeded')) {
+    const newer = calls.find(
+      (other) =>
+        isDecision(other) &&
+        other.outcome === 'succeeded' &&
+        isEarlier(call, other) &&
+        // `stop` returns at once, and may meet a deployment that has just succeeded.
+        other.endedMs + 500 < call.endedMs,
+    );
+    if (newer && isDeployment(call))
+      yield [`a deployment succeeds after a newer ${newer.name}`, nameOf(call)];
+  }
+}
+
+function mayReplace(other, call): boolean {
+  if (!overlaps(other, call) && other.outcome !== 'unknown') return false;
+  if (!isAdjustment(call)) return isEarlier(call, other) && !isAdjustment(other);
+  return stopsApp(other) || (other.name === call.name && /scale|secret/.test(call.name));
+}
+
+function* adjustmentsCancelNothing({ calls }) {
+  for (const call of calls.filter(({ outcome }) => outcome === 'replaced'))
+    if (!calls.some((other) => mayReplace(other, call)))
+      yield [
+        `${isAdjustment(call) ? 'an adjustment' : call.name} is cancelled without a newer decision`,
+        summaryOf(call),
+      ];
+}
+
+function* oneRelease({ releases, calls, outage }) {
+  for (const [at, release] of releases.entries()) {
+    const { version, startMs, endMs, result } = release;
+    const earlier = releases.slice(0, at);
+    const running = earlier.find((other) => other.endMs > startMs);
+    if (running) yield ['two release commands at once', `${running.version} and ${version}`];
+
+    // An operator who starts a stopped app again asks for another attempt.
+    const isRetried = calls.some(
+      (call) => /restart|scale|import/.test(call.name) && call.beganMs <= startMs,
+    );
+    const repeats = (other) =>
+      other.version === version && (other.result === 'succeeded' || !isRetried);
+    if (earlier.some(repeats)) yield ['a release command is repeated', `version ${version}`];
+    if (result === 'interrupted' && !isDuring(outage, startMs, endMs))
+      yield ['a release command is interrupted', `version ${version}`];
+    if (release.hasLostVolume) yield ['a release command loses its volume', `version ${version}`];
+
+    for (const call of calls.filter((one) => isRemoval(one) && one.outcome === 'succeeded'))
+      if (startMs < call.endedMs && call.endedMs < endMs - 1)
+        yield ['rm does not wait for a release command', `version ${version}`];
+  }
+}
+
+function* wholeApp({ calls, ends: [{ stored, running }] }) {
+  for (const call of calls)
+    if (call.outcome === 'succeeded' && call.kind?.endsWith('worker') && isBad(call))
+      yield ['a deployment succeeds although its worker exits', nameOf(call)];
+  const workers = running.worker.map(versionOf);
+  if (workers.some((version) => version !== stored.version))
+    yield ['the worker runs another version', `${workers.join()} beside ${stored.version}`];
+}
+
+function* failuresAreRecorded({ calls, entries, incidents, releases }) {
+  for (const call of calls) {
+    if (hasCode(call, /INTERNAL|DEFECT/)) yield ['an internal error', summaryOf(call)];
+    if (call.kind === undefined) continue;
+
+    const release = releases.find(({ version }) => version === call.number);
+    const isInterrupted = call.outcome === 'unknown' && release?.result === 'interrupted';
+    if (!isInterrupted && !hasCode(call, FAILURE)) continue;
+    const what = release?.result === 'succeeded' || !release ? 'rollout' : 'release command';
+    const lacks = (trace: string) => [
+      `${isInterrupted ? 'an interrupted' : 'a failed'} ${what} leaves no ${trace}`,
+      nameOf(call),
+      call,
+    ];
+    if (isBad(call) && release?.result !== 'interrupted' && !call.printed.includes(CAUSE))
+      yield lacks('cause');
+
+    // `rm` deletes the history, and so does a first `apply` that undoes itself.
+    const isRemoved = entries.length === 0 && call.name === 'apply';
+    if (isRemoved || calls.some(isRemoval)) continue;
+    const others = calls.filter((other) => other !== call && other.number !== 9);
+    // A newer decision cancels a deployment whose server is gone, and then it has not failed.
+    if (isInterrupted && others.some((other) => isDecision(other) && isEarlier(call, other)))
+      continue;
+    if (!entries.some(({ version, reason }) => reason && Number.parseInt(version) === call.number))
+      yield lacks('history entry');
+
+    // A later change resolves the incident.
+    const isLast = others.every(
+      (other) => other.endedMs < call.beganMs || other.outcome === 'refused',
+    );
+    if (
+      isLast &&
+      !incidents.some(({ kind, app }) => kind === 'deployment' && app.startsWith('shop'))
+    )
+      yield lacks('alert');
+  }
+}
+
+/** Whether there is a reason for this command to exit with 1. */
+function mayFail(call, { calls, releases }): boolean {
+  const others = calls.filter((other) => overlaps(other, call) || other.outcome === 'unknown');
+  const release = releases.find(({ version }) => version === call.number);
+  if (isBad(call) || release?.result === 'interrupted') return true;
+  // These take turns by means of their own.
+  if (/git push|db add/.test(call.name) && others.some(({ name }) => name === call.name))
+    return true;
+  if (isDeployment(call) || !hasCode(call, FAILURE)) return false;
+  // An adjustment fails with the bad version that it was combined with, or that is the only one.
+  return calls.some((other) => isBad(other) && (others.includes(other) || isEarlier(other, call)));
+}
+
+function* exitCodeSaysWhatIsLive(played) {
+  const { calls, releases, ends } = played;
+  for (const call of calls) {
+    const { outcome, number, kind, serving } = call;
+    if (call.exitCode === undefined) yield ['a command never returns', nameOf(call)];
+    if (outcome === 'failed' && !mayFail(call, played))
+      yield [`${call.name} exits with ${call.exitCode} for ${call.codes.at(-1)}`, summaryOf(call)];
+    if (outcome !== 'succeeded' || kind === undefined) continue;
+
+    const isOvertaken = calls.some(
+      (other) => !isAdjustment(other) && isEarlier(call, other) && overlaps(call, other),
+    );
+    if (!isOvertaken && !serving.includes(number))
+      yield ['a deployment succeeds but does not serve', `${nameOf(call)}: ${serving.join()}`];
+    const isReleased = releases.some((one) => one.version === number && one.result === 'succeeded');
+    if (KINDS[kind].release !== false && !isReleased)
+      yield ['a deployment succeeds without its release command', nameOf(call)];
+  }
+
+  for (const { stored, running } of ends) {
+    const { intent, version, instances, workers, secret, once, hasUrl, variables } = stored;
+    const wanted = JSON.stringify([version, secret, once, hasUrl, variables]);
+    const actual = running.web.map(({ env }) => {
+      const names = Object.keys(env).filter((name) => /^(NAME|FILE)_\d/.test(name));
+      const settings = [env.API_KEY, env.ONCE, 'DATABASE_URL' in env, names.toSorted().join()];
+      return JSON.stringify([versionOf({ env }), ...settings]);
+    });
+    const other = actual.find((one) => one !== wanted);
+    if (other) yield ['an instance differs from the plan', `${other}, not ${wanted}`];
+    const counts = [actual.length, running.worker.length].join();
+    const planned = [intent === 'run' ? instances : 0, workers].join();
+    if (counts !== planned) yield ['the counts differ from the plan', `${counts}, not ${planned}`];
+  }
+}
+
+function* keepsServing({ history, calls, samples, outage }) {
+  // An app with a volume uses `stop_first`.
+  if (history.hasVolume || !history.start.startsWith('running')) return;
+  const untilMs = calls.find(stopsApp)?.beganMs ?? Infinity;
+  const isExcused = (atMs: number) =>
+    outage !== undefined && atMs >= outage.fromMs && atMs <= outage.toMs + RESTART_MS;
+  const gaps = samples.filter(
+    ({ atMs, serving }) => serving.length === 0 && atMs < untilMs && !isExcused(atMs),
+  );
+  if (gaps.length === 0) return;
+  const when = outage && gaps[0].atMs > outage.fromMs ? 'after a restart' : 'during a deployment';
+  yield [`nothing serves ${when}`, `${gaps.length} samples`];
+}
+
+export const RULES = {
+  'change-not-copy': changesNotCopies,
+  'newest-wins': newestWins,
+  'adjustments-cancel-nothing': adjustmentsCancelNothing,
+  'one-release': oneRelease,
+  'whole-app': wholeApp,
+  'recorded-failures': failuresAreRecorded,
+  'exit-code': exitCodeSaysWhatIsLive,
+  'keeps-serving': keepsServing,
+};
