@@ -1,6 +1,7 @@
 /**
  * A running mesh of an earlier release, whose app has keyed actors in PostgreSQL and is under load, upgrades to this one
- * without a manual step. Then the app moves to this release of the library. The earlier release comes from Git history.
+ * without a manual step. Then the app moves to this release of the library. Three servers upgrade one at a time, under load
+ * and during commands. The earlier release comes from Git history.
  */
 import { once } from 'node:events';
 import { chmodSync } from 'node:fs';
@@ -9,11 +10,14 @@ import { join } from 'node:path';
 import { execa } from 'execa';
 import { build } from 'rolldown';
 import { expect, it } from 'vitest';
+import { PREVIOUS_RELEASE } from '../simulation/commands/command.ts';
 import { freePort } from '../support/mesh/free-port.ts';
+import { joinServers, openLab } from '../support/mesh/lab.ts';
+import { instancesOn, serversOn } from '../support/mesh/servers.ts';
 import { steadyLoad } from '../support/mesh/steady-load.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
-import { repetitions } from '../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
 import { RELEASES, ROOT, checkOut, oncePerVersion } from './releases.ts';
@@ -143,5 +147,88 @@ for (const release of RELEASES.slice(repetitions(-1, RELEASES.indexOf('495ea170'
         deadLetters: { count: 0 },
         held: { count: 0 },
       });
+    },
+  );
+
+/** A version with a release command. Its stable time outlasts the upgrade of a server. */
+function writeShop(folder: string, version: number): string {
+  const health = { stableMs: version === 1 ? 20 : 5_000, startTimeoutMs: 300_000 };
+  put(folder, {
+    'server.mjs': `import { createServer } from 'node:http';
+      createServer((_, response) => response.end('v${version}')).listen(process.env.PORT, '127.0.0.1');`,
+    'mesh.json': JSON.stringify({ version: `${version}.0.0`, release: ['/bin/true'], health }),
+  });
+  return folder;
+}
+
+/** Sets one variable after the other until the result is called, which resolves to their names. */
+function keepSetting(server, prefix: string) {
+  const names: string[] = [];
+  const stopped = new AbortController();
+  async function setAll(): Promise<void> {
+    while (!stopped.signal.aborted) {
+      names.push(`${prefix}_${names.length}`);
+      await server.start('env', 'set', 'later', `${names.at(-1)}=set`);
+    }
+  }
+  const done = Promise.allSettled([setAll()]);
+  return async () => {
+    stopped.abort();
+    expect(await done).toEqual([{ status: 'fulfilled' }]);
+    return names;
+  };
+}
+
+// Each commit upgrades from the last frozen release. The nightly proof repeats that from the last commit of 0.5.0.
+for (const release of [RELEASES.at(-1), PREVIOUS_RELEASE])
+  it(
+    `upgrades three servers of ${release} one at a time without losing a request or a command`,
+    {
+      ...needs('an earlier release', 'root', 'ip', 'etcd', 'curl'),
+      ...(release === PREVIOUS_RELEASE && NIGHTLY),
+    },
+    async () => {
+      await using lab = openLab(3);
+      const servers = lab.machines;
+      const earlier = checkOut(release, join(lab.folder, 'earlier'));
+      const shop = (version: number) => writeShop(join(lab.folder, `shop-${version}`), version);
+      for (const server of servers) server.use(earlier);
+      await joinServers(lab, ['alpha', 'beta', 'gamma']);
+      await servers[0].start('run', 'shop', shop(1), '--min', '3');
+      for (const server of servers) await eventually(() => expect(server.get('/shop/')).toBe('v1'));
+      const loads = servers.map((server) => server.load('/shop/'));
+      const history = (server) => JSON.parse(server.mesh('history', 'shop', '--json'));
+
+      const names: string[] = [];
+      for (const [at, server] of servers.entries()) {
+        const version = at + 2;
+        const stopSetting = keepSetting(servers[(at + 1) % servers.length], `ROUND_${at}`);
+        // The server that is replaced has accepted this deployment, and the first is also the leader.
+        const deployed = Promise.allSettled([server.start('run', 'shop', shop(version))]);
+        await eventually(() => expect(history(server)[0].generation).toBe(version));
+        server.use(ROOT);
+        await server.start('upgrade');
+        expect(await deployed).toMatchObject([{ status: 'fulfilled' }]);
+        names.push(...(await stopSetting()));
+        for (const one of servers)
+          await eventually(() => expect(one.get('/shop/')).toBe(`v${version}`));
+      }
+      await servers[1].start('rollback', 'shop');
+
+      for (const stop of loads) expect((await stop()).failures).toEqual([]);
+      const { stdout: head } = await execa('git', ['-C', ROOT, 'rev-parse', 'HEAD']);
+      for (const server of servers) {
+        await eventually(() => {
+          expect(history(server).map(({ version, outcome }) => `${version} ${outcome}`)).toEqual(
+            [3, 4, 3, 2, 1].map((version) => `${version}.0.0 succeeded`),
+          );
+          expect(instancesOn(server).map(({ version }) => version)).toEqual(Array(3).fill('3.0.0'));
+        });
+        const { env } = JSON.parse(server.mesh('env', 'ls', 'later', '--json'));
+        expect(Object.keys(env).toSorted()).toEqual(names.toSorted());
+        expect(serversOn(server).map(({ commit }) => commit?.slice(0, 7))).toEqual(
+          Array(3).fill(head.slice(0, 7)),
+        );
+      }
     },
   );
