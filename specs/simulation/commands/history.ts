@@ -1,5 +1,6 @@
 /** The history of a seed: a starting point, two or three commands that overlap, and perhaps a fault. */
 import { Dice } from '../xstate/grammar/dice.ts';
+import { isRemoval } from './commands.ts';
 
 /** The release of each server, and whether the servers share an etcd. */
 export const MODES = {
@@ -74,6 +75,9 @@ export function historyOf(seed: number, mode: string) {
   const laterNames = [...names, 'run', 'run', 'rollback'];
   const commands = dice.some(2, 3, (at) => commandOf(dice, at ? laterNames : firstNames, at + 3));
   const start = dice.pick(START_NAMES);
+  // Whether a later version starts a new worker depends on the Procfile of the first, and these packages have no files.
+  if (start === 'new' || commands.some(isRemoval))
+    for (const command of commands) if (command.kind === 'no-worker') command.kind = 'good';
   const step = dice.pick(steps[commands[0].name]);
   const common = {
     seed,

@@ -125,20 +125,17 @@ function statesAfter(state, call, calls) {
   const { name, kind, outcome } = call;
   const next = EFFECTS[name](state, call);
   const stages = STAGES[name]?.(state, call) ?? [];
-  // A first deployment that does not succeed may leave a stopped app.
-  const registered = kind &&
-    state.good.length === 0 && {
-      ...state,
-      intent: 'stop',
-      version: call.number,
-      kind,
-      instances: 1,
-    };
+  // A first deployment that does not succeed may leave a stopped app. If it has failed, the app may also have its settings.
+  const isFirst = kind !== undefined && state.good.length === 0;
+  const unproven = { intent: 'stop', version: call.number, kind, good: [] };
+  const bare = isFirst && { ...state, ...unproven, instances: state.instances ?? 1 };
+  const failed = [state, bare, isFirst && { ...next, ...unproven, api: state.api }];
 
   if (outcome === 'succeeded') return afterSuccess(state, call, calls);
   if (outcome === 'refused') return [(!next || name === 'scale worker') && state];
-  if (outcome === 'unknown') return [state, registered, !KINDS[kind]?.isBad && next, ...stages];
-  if (outcome === 'failed' || isDeployment(call)) return [state, registered];
+  if (outcome === 'unknown') return [...failed, !KINDS[kind]?.isBad && next, ...stages];
+  if (outcome === 'failed') return failed;
+  if (isDeployment(call)) return [state, bare];
   // `stop` ends the rollout of an adjustment but keeps its values, and a newer decision takes over from `rm` at any step.
   return isAdjustment(call) ? [state, next] : [state, ...stages];
 }
