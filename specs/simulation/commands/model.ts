@@ -145,6 +145,7 @@ function mustPrecede(a, b): boolean {
   if (!isEarlier(a, b)) return false;
   if (!overlaps(a, b) && a.outcome !== 'unknown') return true;
   if (a.outcome === 'refused' || b.outcome === 'refused') return false;
+  if (isRemoval(a) && b.name === 'stop') return false;
   return isDeployment(a) || !isAdjustment(b);
 }
 

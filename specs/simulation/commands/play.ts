@@ -120,6 +120,12 @@ class Player {
 export async function play(history, products) {
   Math.random = seeded(history.seed);
   await using world = new World(history);
+  return await playIn(world, history, products).catch((error) => {
+    throw Object.assign(error, { trace: world.trace });
+  });
+}
+
+async function playIn(world: World, history, products) {
   await world.start(history.releases.map((release) => products[release]));
   const player = new Player(world, history);
   for (const command of history.setUp) {

@@ -136,10 +136,13 @@ function* failuresAreRecorded({ calls, entries, incidents, releases }) {
 }
 
 /** Whether there is a reason for this command to exit with 1. */
-function mayFail(call, { calls, releases }): boolean {
+function mayFail(call, { calls, releases, outage }): boolean {
   const others = calls.filter((other) => overlaps(other, call) || other.outcome === 'unknown');
   const release = releases.find(({ version }) => version === call.number);
   if (isBad(call) || release?.result === 'interrupted') return true;
+  // A reboot ends the new instances before their stable time.
+  if (outage?.isReboot && isDuring(outage, call.beganMs, call.endedMs) && hasCode(call, FAILURE))
+    return true;
   // These take turns by means of their own.
   if (/git push|db add/.test(call.name) && others.some(({ name }) => name === call.name))
     return true;

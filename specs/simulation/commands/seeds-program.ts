@@ -43,8 +43,8 @@ function printSummary(results): void {
 }
 
 const crashed = (error) => ({
-  description: '',
-  trace: [],
+  description: error.trace?.at(-1).trim() ?? '',
+  trace: error.trace ?? [],
   reached: [],
   accepted: [],
   broken: [{ rule: 'error', kind: 'the history could not be played', details: error.stack }],

@@ -17,6 +17,8 @@ const PENDING_WORK = /Req|Immediate|ProcessWrap|ConnectWrap|WriteWrap|ShutdownWr
 /** A closed socket reports to its owner one turn after its last event. */
 const QUIET_TURNS = 2;
 const SPINS_MAX = 20;
+/** The CPU time after which one moment counts as an endless loop. Loading the product takes about a second. */
+const MOMENT_CPU_MS_MAX = 10_000;
 
 export let clock = new VirtualClock(real.now() - LAG_MS);
 let threadTasks = 0;
@@ -106,17 +108,23 @@ export function useVirtualTime(): void {
 }
 
 const { nodeTiming } = performance;
+const cpuMs = () => process.threadCpuUsage().user / 1_000;
 const turn = () => new Promise((resolve) => void setImmediate(resolve));
 
 async function untilIdle(): Promise<void> {
+  let beganMs: number | undefined;
   let { events } = nodeTiming.uvMetricsInfo;
   for (let quiet = 0, spins = 0; quiet < QUIET_TURNS;) {
     await turn();
     const before = events;
     ({ events } = nodeTiming.uvMetricsInfo);
-    const isWaiting = process.getActiveResourcesInfo().some((name) => PENDING_WORK.test(name));
+    const pending = process.getActiveResourcesInfo();
+    const isWaiting = pending.some((name) => PENDING_WORK.test(name));
     quiet = isWaiting || threadTasks > 0 || events > before ? 0 : quiet + 1;
-    spins = events > before ? 0 : spins + 1;
+    const isComputing = events > before || pending.includes('Immediate');
+    if (isComputing && cpuMs() - (beganMs ??= cpuMs()) > MOMENT_CPU_MS_MAX)
+      throw new Error('The mesh loops without waiting.');
+    spins = isComputing ? 0 : spins + 1;
     if (spins > SPINS_MAX) await new Promise((resolve) => void real.setTimeout(resolve, 1));
   }
 }
