@@ -274,7 +274,7 @@ const failed = (
   why?: Explanation,
 ): Error => {
   const message = `The request ${type} to ${path} failed: ${problem}.`;
-  return supervisorError(CODES[by], why ? `${message} ${why.message}` : message, {
+  return supervisorError(CODES[by], why?.message ? `${message} ${why.message}` : message, {
     details: { path, type },
     ...(why?.hint && { hint: why.hint }),
     ...(why instanceof Error && { cause: why }),

@@ -4,7 +4,7 @@
  * and every earlier release keeps it.
  */
 import type { EventObject } from 'xstate';
-import { codeOf, errorMessage } from '../../machines/kernel/coded-error.ts';
+import { CodedError, codeOf, errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { AskOptions } from '../delivery/asks.ts';
 import type { TreeScope } from '../supervisor.ts';
 import type { DurableReceipt } from './acknowledgements.ts';
@@ -108,7 +108,10 @@ export function askOnce(
       const code = codeOf(error);
       if (code === 'MESH_ERR_JOURNAL_EVENT_TIMED_OUT') return;
       const by = code === 'MESH_ERR_JOURNAL_EVENT_REFUSED' ? 'UNREACHABLE' : 'UNANSWERED';
-      asks.fail(address, by, errorMessage(error).replace(/\.$/, ''));
+      asks.fail(address, by, errorMessage(error).replace(/\.$/, ''), {
+        message: '',
+        hint: error instanceof CodedError ? error.hint : undefined,
+      });
     });
     return true;
   };

@@ -11,6 +11,9 @@ const ERROR = 'no runbook';
 /** Each returns the state `working`, which fails while `check` throws. */
 export const FAILURES = {
   'a timer throws': ({ fail }) => ({ after: { 10: { target: 'done', actions: fail } } }),
+  'the action of each timer throws after its commit': () => ({
+    after: { [MINUTE_MS / 2]: { target: 'working', reenter: true, actions: 'crash' } },
+  }),
   'a promise rejects without onError': () => ({ invoke: { src: 'work', onDone: 'done' } }),
   'a promise rejects after the backoff is reset': () => ({
     invoke: { src: 'slowWork', onDone: 'done' },
@@ -35,7 +38,7 @@ export type Failure = keyof typeof FAILURES;
 function specOf(failure: Failure, world: World, isBroken: () => boolean) {
   const check = ({ self }): void => {
     let actor = self;
-    while (actor.id !== 'healthy' && actor.id !== 'stuck') actor = actor._parent;
+    while (!['healthy', 'stuck', 'consumer'].includes(actor.id)) actor = actor._parent;
     if (actor.id === 'stuck' && isBroken()) throw new Error(ERROR);
   };
   const wait = () => new Promise((resolve) => world.clock.setTimeout(resolve, 2 * MINUTE_MS));
@@ -50,9 +53,14 @@ function specOf(failure: Failure, world: World, isBroken: () => boolean) {
       slowWork: fromPromise((args) => wait().then(() => check(args))),
       listen: fromCallback(check),
       succeed: fromPromise(async () => {}),
+      consume: fromPromise(() => new Promise(() => {})),
       child: setup({}).createMachine({ entry: sendParent({ type: 'report' }) }),
     },
     actions: {
+      crash: check,
+      hiccup() {
+        throw new Error('only once');
+      },
       crashOnce(args) {
         if (hasCrashed || args.self.id !== 'stuck') return;
         hasCrashed = true;
@@ -65,7 +73,8 @@ function specOf(failure: Failure, world: World, isBroken: () => boolean) {
     entry: failure === 'a new actor cannot start' ? fail : [],
     on: failure.includes('mesh.resume') ? { 'mesh.resume': { actions: fail } } : {},
     states: {
-      new: { on: { go: 'working' } },
+      new: { on: { go: 'working', consume: 'consuming' } },
+      consuming: { invoke: { src: 'consume' }, on: { hiccup: { actions: 'hiccup' } } },
       working: FAILURES[failure]({ fail, spoil }),
       done: {},
     },
@@ -111,6 +120,8 @@ export async function checkFailure(failure: Failure, database: Database): Promis
 
   try {
     for (const path of [HEALTHY, STUCK]) tree.send(path, { type: 'go' });
+    // One crash does not make an actor fail, even if it never comes to rest.
+    for (const type of ['consume', 'hiccup']) tree.send('job/consumer', { type });
     await world.pass(2.5 * MINUTE_MS);
     for (let minute = 0; minute < 3; minute++) {
       await expectFailing(`after ${minute} more minutes`, [STUCK]);

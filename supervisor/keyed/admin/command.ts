@@ -1,4 +1,5 @@
 /** An operator's command for one actor, and the owner's decision whether it applies. */
+import type { Snapshot } from 'xstate';
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { fitRepair } from '../../durable/releases/fit-record.ts';
 import { RECORD_CHARS_MAX } from '../../durable/journal.ts';
@@ -131,13 +132,17 @@ function repaired(
   const { failures: _, ...rest } = record;
   const children = new Set([...(addresses?.values() ?? [])].flat());
   const own = timesIn(stored);
-  const old = own && relabelledTimes(logic, own, fittedState(kind, path, text));
+  const old = own && relabelledTimes(logic, own, fittedState(kind, path, text), nowMs);
   const state = storedLabel(stateLabel(record.snapshot));
   const times = old && old.state !== state ? timesAfter(old, [changeAt(nowMs)], state) : old;
+  // The retention that a finished actor was promised depends on when it was saved.
+  const staysFinished =
+    !backup &&
+    [stored, record].every((one) => (one.snapshot as Snapshot<unknown>).status === 'done');
   const fields = {
     ...kind.tag,
     migrates: resume.migrate && true,
-    savedAtMs: nowMs,
+    savedAtMs: staysFinished ? stored.savedAtMs : nowMs,
     release: REPAIRED,
     beforeRepair: undefined,
     stateSinceMs: times?.sinceMs,

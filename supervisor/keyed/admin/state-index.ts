@@ -43,6 +43,6 @@ export function fittedTimes(
   const { times, savedAtMs = nowMs } = indexEntryOf(record);
   const state = fittedState(kind, path, record);
   return times
-    ? { ...relabelledTimes(kind.template.logic, times, state), isExact: true }
+    ? { ...relabelledTimes(kind.template.logic, times, state, nowMs), isExact: true }
     : { state, sinceMs: savedAtMs, isExact: record === null };
 }

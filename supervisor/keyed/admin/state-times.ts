@@ -66,28 +66,48 @@ export function timesAfter(old: StateTimes, changes: readonly Change[], state: s
   for (const { atMs, level, entered } of changes)
     for (const { path } of entered) times.set(nameOf(level, path.join('.')), atMs);
 
+  return withOlder(state, sinceMs, times, old.older !== undefined);
+}
+
+/** With `hadOlder`, an empty table replaces the earlier one in the index. */
+function withOlder(
+  state: string,
+  sinceMs: number,
+  times: ReadonlyMap<string, number>,
+  hadOlder: boolean,
+): StateTimes {
   const older = namesIn(state, withAncestors)
     .map((name) => [name, times.get(name) ?? sinceMs] as const)
     .filter(([, atMs]) => atMs < sinceMs);
-  // An empty table replaces the earlier one in the index.
-  return older.length > 0 || old.older
+  return older.length > 0 || hadOlder
     ? { state, sinceMs, older: Object.fromEntries(older) }
     : { state, sinceMs };
 }
 
-/** Gives the times the label that the actor has in this release. A renamed state keeps its age. */
-export function relabelledTimes(logic: AnyActorLogic, old: StateTimes, state: string): StateTimes {
+/**
+ * Gives the times the label that the actor has in this release. A renamed state keeps its age. Any
+ * other state, such as one that `migrate` has chosen, is entered now.
+ */
+export function relabelledTimes(
+  logic: AnyActorLogic,
+  old: StateTimes,
+  state: string,
+  nowMs: number,
+): StateTimes {
   if (old.state === state) return old;
-  if (!old.older || !isMachine(logic)) return { state, sinceMs: old.sinceMs };
+  if (!isMachine(logic)) return { state, sinceMs: nowMs };
 
-  const renamed = Object.entries(old.older).flatMap(([name, atMs]) => {
-    const levels = name.split(LEVEL);
-    const machines = levels.length === 1 ? [logic] : familyOf(logic);
-    return machines
-      .flatMap((machine) => nodeAtStoredPath(machine, levels.at(-1) as string) ?? [])
-      .map(({ path }) => [nameOf(levels.length - 1, path.join('.')), atMs] as const);
-  });
-  return { state, sinceMs: old.sinceMs, older: Object.fromEntries(renamed) };
+  const times = new Map(
+    namesIn(old.state, withAncestors).flatMap((name) => {
+      const levels = name.split(LEVEL);
+      const machines = levels.length === 1 ? [logic] : familyOf(logic);
+      return machines
+        .flatMap((machine) => nodeAtStoredPath(machine, levels.at(-1) as string) ?? [])
+        .map(({ path }) => [nameOf(levels.length - 1, path.join('.')), timeOf(old, name)] as const);
+    }),
+  );
+  const sinceMs = namesIn(state).every((name) => times.has(name)) ? old.sinceMs : nowMs;
+  return withOlder(state, sinceMs, times, old.older !== undefined);
 }
 
 /** Returns undefined if an earlier release has written or repaired the record. It may be corrupt. */
@@ -138,8 +158,11 @@ export class StepTimes implements StateTimer {
     const indexed = this.#indexed();
     const isCurrent =
       indexed && [state, storedLabel(stateLabel(stored.snapshot))].includes(indexed.state);
-    const times = timesIn(stored) ?? (isCurrent ? indexed : { state, sinceMs: stored.savedAtMs });
-    this.#times = relabelledTimes(this.#logic, times, state);
+    const own = timesIn(stored);
+    const isRelabelled = own?.state !== state && indexed?.state === state;
+    const before = { state: storedLabel(stateLabel(stored.snapshot)), sinceMs: stored.savedAtMs };
+    const times = isRelabelled ? indexed : (own ?? (isCurrent ? indexed : before));
+    this.#times = relabelledTimes(this.#logic, times, state, this.#clock.now());
   }
 
   stepped(cell: Cell, snapshot: AnyMachineSnapshot, transitions: readonly Taken[]): void {

@@ -31,7 +31,9 @@ export function promisedSql(table: ExpiringTable, dialect: RetentionDialect): st
     table === 'mesh_event'
       ? dialect.numberIn('t.entry', 'atMs')
       : `coalesce((SELECT ${dialect.numberIn('own.record', 'savedAtMs')} ${own('mesh_actor')}), (SELECT since ${own('mesh_state')}))`;
+  // An entry of the state index must not outlive its actor.
+  const hasActor = table === 'mesh_state' ? `AND EXISTS (SELECT 1 ${own('mesh_actor')})` : '';
   return `(SELECT coalesce(max(written_ms + keep_ms), 0) FROM (SELECT ${writtenMs} AS written_ms) AS w, (${promises}) AS p
-    WHERE kind = '${table === 'mesh_event' ? 'log' : 'finished'}' AND written_ms <= until_ms
+    WHERE kind = '${table === 'mesh_event' ? 'log' : 'finished'}' AND written_ms <= until_ms ${hasActor}
       AND t.path > root || '/' AND t.path < root || '0')`;
 }

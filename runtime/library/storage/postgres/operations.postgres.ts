@@ -154,7 +154,7 @@ export function postgresOperations(
       // LIMIT makes each join a lookup, whatever the statistics say.
       const lookup = (table: string, columns: string): string => `LEFT JOIN LATERAL (
         SELECT ${columns} FROM @.${table} WHERE path = t.path LIMIT 1) AS ${table} ON true`;
-      const suspendedMs = `(SELECT ${SUSPENDED_MS} FROM @.mesh_hold WHERE path = t.path)`;
+      const suspendedMs = `(SELECT ${SUSPENDED_MS} FROM ${isFailing ? failing : '@.mesh_hold'} AS a WHERE path = t.path)`;
       const select = (from: string, since: string, where: string): string => {
         const entered = wanted ? enteredSql(since, wanted) : since;
         return `SELECT path, ${STATE} AS state, ${entered} AS since

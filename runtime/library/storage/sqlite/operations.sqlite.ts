@@ -139,11 +139,12 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
 
       const values = [supervisor, after, untilMs, limit, JSON.stringify(names ?? null)];
       const since = `iif(?5 = 'null', since, ${enteredSql('?5')})`;
+      const failedAt = isFailing ? 'mesh_failure.at, 0' : '0';
       const failure = `(SELECT reason FROM ${FAILING} AS a WHERE a.path = found.path) AS failure`;
       const select = (from: string, where: string): string => `SELECT path, ${STATE} AS state,
           ${since} AS sinceMs, wake_at AS wakeAtMs, code AS heldCode, mesh_hold.reason AS heldReason FROM ${from}
         WHERE path > max(?1 || '/', ?2) AND path < ?1 || '0' AND ${where}
-          AND (coalesce(since, mesh_hold.at, 0) <= ?3 OR ${since} <= ?3)
+          AND (coalesce(since, mesh_hold.at, ${failedAt}) <= ?3 OR ${since} <= ?3)
           ${isSuspended === undefined ? '' : `AND (code IS NOT NULL) = ${isSuspended}`}
           ${isFailing ? `AND +path IN (SELECT path FROM ${FAILING})` : ''}
           ${hasCalls ? 'AND +path IN (SELECT path FROM mesh_call) GROUP BY path' : ''} ORDER BY path LIMIT ?4`;
@@ -156,6 +157,7 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
       const inStates = `(?6 = 'null' OR ${STATE} IN (SELECT value FROM json_each(?6)))`;
       const list = JSON.stringify(states ?? null);
       const details = ['mesh_state', 'mesh_actor', 'mesh_hold'];
+      if (isFailing) details.push('mesh_failure');
       if (field) {
         const sql = page(
           joined('mesh_field', ...details),
