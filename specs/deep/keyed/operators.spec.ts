@@ -1,6 +1,7 @@
 /** What operators see and delete follows from the steps. `specs/simulation/README.md` has the rules. */
 import { beforeAll, describe, expect, it } from 'vitest';
 import { runOperatorSeed } from '../../simulation/operators/command.ts';
+import { checkRepairedActor } from '../../simulation/operators/repaired-actor.ts';
 import { FAILURES, checkFailure } from '../../simulation/operators/stuck-actors.ts';
 import { usePostgres } from '../../simulation/xstate/postgres-storage.ts';
 import { needs } from '../../support/needs.ts';
@@ -40,6 +41,10 @@ describe('in PostgreSQL', needs('postgres'), () => {
 
   it('generated histories break no rule', async () => {
     expect(await runSeeds(repetitions(20, 200), 'postgres')).toContain('an older parent state');
+  });
+
+  it('a repair keeps the promised retention of a finished actor', async () => {
+    await expect(checkRepairedActor('postgres')).resolves.toBeUndefined();
   });
 
   it.each(Object.keys(FAILURES))('an actor is listed as failing while %s', async (failure) => {

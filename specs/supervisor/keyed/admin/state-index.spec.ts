@@ -8,27 +8,25 @@ const POOL = 'ci/build';
 const FIRST = `${POOL}/0`;
 const BUILDING = { supervisor: POOL, state: 'building' };
 
-const releaseOf =
-  (config, migrate?, keyed = {}) =>
-  () => ({
-    id: 'ci',
-    children: [
-      {
-        id: 'build',
-        type: 'supervisor',
-        strategy: 'simple_one_for_one',
-        keyed,
-        children: [
-          {
-            id: 'one',
-            logic: createMachine({ id: 'build', context: ({ input }) => input, ...config }),
-            input: ({ path }) => ({ path }),
-            resume: { from: 'snapshot', migrate },
-          },
-        ],
-      },
-    ],
-  });
+const releaseOf = (config, migrate?) => () => ({
+  id: 'ci',
+  children: [
+    {
+      id: 'build',
+      type: 'supervisor',
+      strategy: 'simple_one_for_one',
+      keyed: {},
+      children: [
+        {
+          id: 'one',
+          logic: createMachine({ id: 'build', context: ({ input }) => input, ...config }),
+          input: ({ path }) => ({ path }),
+          resume: { from: 'snapshot', migrate },
+        },
+      ],
+    },
+  ],
+});
 const old = releaseOf({ initial: 'running', states: { running: { on: { touch: {} } } } });
 const renamed = releaseOf({
   initial: 'building',
@@ -102,25 +100,6 @@ it('a state that `migrate` chooses is as old as the release, so a delete by age 
   expect(await listOld()).toEqual(Array(5).fill('running'));
   await outcome(world, cluster.delete({ ...BUILDING, olderThanMs }));
   expect(await countsIn(world, cluster)).toContain('1 building');
-});
-
-it('a finished actor keeps its promised retention through a repair, and then leaves the index', async () => {
-  await using world = clusterWorld();
-  const HOUR_MS = 3_600_000;
-  const states = { running: { on: { end: 'ended' } }, ended: { type: 'final' } };
-  const keeping = (keepFinishedMs) =>
-    releaseOf({ initial: 'running', output: () => 1, states }, undefined, { keepFinishedMs });
-  const first = await started(world, keeping(3 * HOUR_MS));
-  first.send(FIRST, { type: 'end' });
-  await world.run(200);
-  await outcome(world, first.stop());
-
-  const { cluster } = await started(world, keeping(1_000));
-  await outcome(world, cluster.repair(FIRST, await outcome(world, cluster.get(FIRST))));
-  await world.run(HOUR_MS);
-  expect(await outcome(world, cluster.list(POOL))).toHaveLength(1);
-  await world.run(3 * HOUR_MS);
-  expect(await countsIn(world, cluster)).toEqual([]);
 });
 
 const nestedIn = (parent, meta?) =>
