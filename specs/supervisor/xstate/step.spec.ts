@@ -1,6 +1,14 @@
 /** The limits of a step, which generated programs are too small to reach. */
 import { describe, expect, it } from 'vitest';
-import { assign, createActor, enqueueActions, forwardTo, sendParent, sendTo } from 'xstate';
+import {
+  assign,
+  createActor,
+  enqueueActions,
+  forwardTo,
+  fromCallback,
+  sendParent,
+  sendTo,
+} from 'xstate';
 import { createTree } from '../../../supervisor/index.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';
 import { ACTOR, bug, log, machineOf, releases, wrapped } from '../../support/durable/family.ts';
@@ -186,4 +194,29 @@ describe.each([0, 1])('a slow loop below %i parents', (depth) => {
   it('can be ended although it is endless', async () => {
     expect((await run(Infinity)).indexOf('t.quit')).toBeLessThan(1100);
   });
+});
+
+it("a callback's event in a step of its own actor does not overtake its earlier ones", async () => {
+  let send;
+  const feed = fromCallback(({ sendBack, receive }) => {
+    send = (type) => sendBack({ type });
+    receive(() => send('third'));
+  });
+  const on = {
+    first: { actions: [log(), sendTo('feed', { type: 'more' })] },
+    second: { actions: log() },
+    third: { actions: log() },
+  };
+  const sendTwo = () => ['first', 'second'].forEach(send);
+  const children = [
+    { id: 'reader', logic: machineOf({ invoke: { id: 'feed', src: 'feed' }, on }, { feed }) },
+    { id: 'writer', logic: machineOf({ on: { write: { actions: sendTwo } } }) },
+  ];
+  const tree = createTree({ id: 'app', children }, { clock: new VirtualClock(), random: Math });
+  await tree.start();
+  tree.send('app/writer', { type: 'write' });
+  await settle();
+
+  expect(tree.snapshotOf('app/reader').context.log).toEqual(['first', 'second', 'third']);
+  await tree.stop();
 });
