@@ -2,6 +2,7 @@
  * A request is a command that a server has accepted and that has not published its plan yet. These
  * rules order the requests of one app. Every list is oldest first.
  */
+import { formatDeployer } from './changes.ts';
 import type { Origin, PlanRequest, Reason } from './plan.ts';
 
 /**
@@ -154,4 +155,18 @@ export function requestView(request: OpenRequest): RequestView {
     machine: server,
     ...(origin && { origin }),
   };
+}
+
+const WAITS: Readonly<Record<RequestView['state'], (version: string) => string>> = {
+  checking: () => 'a command is in progress',
+  queued: () => 'a command waits for an earlier one',
+  releasing: (version) => `the release command of ${version} is running`,
+  recording: (version) => `the deployment of ${version} has failed`,
+};
+
+/** `releasing: the release command of 2.0.0 is running` */
+export function formatRequest({ state, version = '', isCancelled, origin }: RequestView): string {
+  const by = formatDeployer(origin);
+  const notes = [...(by ? [`by ${by}`] : []), ...(isCancelled ? ['cancelled'] : [])];
+  return `${state}: ${WAITS[state](version)}${notes.length > 0 ? ` (${notes.join(', ')})` : ''}`;
 }

@@ -279,12 +279,15 @@ export async function rollOut(
         );
       if (!isKnown && /CONTROL_(?!INVALID)|UNAVAILABLE/.test(asCoded(cause).code))
         left.push(`The mesh did not respond: see \`mesh status ${app}\`.`);
-      const restored = isOvertaken(cause)
-        ? 'A newer command has changed it. All other apps are in their previous state.'
-        : 'All apps are in their previous state.';
+      if (isOvertaken(cause) && left.length === 0)
+        throw deployError(
+          'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
+          `A newer command for ${app} has replaced this one. All other apps are in their previous state.`,
+          { hint: asCoded(cause).hint, details: { app, left }, cause },
+        );
       throw deployError(
         'MESH_ERR_CLI_PROJECT_FAILED',
-        `Deploying ${app} ${isInterrupted ? 'was interrupted' : 'failed'}. ${left.join(' ') || restored}`,
+        `Deploying ${app} ${isInterrupted ? 'was interrupted' : 'failed'}. ${left.join(' ') || 'All apps are in their previous state.'}`,
         { details: { app, left }, ...(!isInterrupted && { cause, hint: asCoded(cause).hint }) },
       );
     }

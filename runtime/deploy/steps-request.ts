@@ -5,7 +5,7 @@ import type { MeshControl, StepOrigin, StepsRequest } from '../mesh/control/mesh
 export interface Steps extends AsyncDisposable {
   /**
    * What each step adds to its origin. It is empty if the mesh runs 0.5.0, or if its process has been
-   * replaced. The steps are then independent commands.
+   * replaced. The steps are then independent commands, unless the request was already cancelled.
    */
   mark(): Pick<StepOrigin, 'request'>;
 }
@@ -21,15 +21,16 @@ export async function openSteps(
 ): Promise<Steps> {
   const closed = new AbortController();
   const opened = Promise.withResolvers<void>();
-  let id: string | undefined;
+  let [id, isCancelled]: [string?, boolean?] = [];
   const hold = async (): Promise<void> => {
     try {
-      for await ({ id } of control.openRequest(request, closed.signal)) opened.resolve();
+      for await ({ id, isCancelled = false } of control.openRequest(request, closed.signal))
+        opened.resolve();
     } catch (error) {
       if (!closed.signal.aborted && codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE')
         opened.reject(error);
     } finally {
-      id = undefined;
+      if (!isCancelled) id = undefined;
       opened.resolve();
     }
   };

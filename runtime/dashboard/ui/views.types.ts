@@ -196,6 +196,8 @@ export interface WorkloadLine {
   readonly failure: FailureLine | null;
   /** Null unless a deployment is in progress. */
   readonly progress: ProgressLine | null;
+  /** The commands that have not published their plan yet, as text. Absent if there are none. */
+  readonly requests?: readonly string[];
   /** This field and the next five come from the current plan. */
   readonly digest: string;
   readonly version: string;

@@ -96,7 +96,8 @@ function unlessRemoved(error: unknown): [] {
 /** Whether an app is expected to stay as it is until a watch reports a change. */
 function isSettled(entry: Entry | undefined): boolean {
   if (!entry) return false;
-  const { state, instances, job } = entry.line;
+  const { state, instances, job, requests } = entry.line;
+  if (requests) return false;
   if (job?.runs.at(-1)?.tookMs === null || (job?.nextMs ?? Infinity) <= Date.now()) return false;
   return state !== 'deploying' && instances.every((one) => one.state === 'healthy');
 }

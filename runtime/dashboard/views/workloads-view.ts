@@ -1,3 +1,4 @@
+import { formatRequest } from '../../../machines/workload/requests.ts';
 import { instancePath } from '../../../actors/workload/paths.ts';
 import { formatDeployer, formatChanges, formatCommit } from '../../../machines/workload/changes.ts';
 import type { Deployment, SlotReport } from '../../../machines/workload/plan.ts';
@@ -82,6 +83,7 @@ export async function workloadLine(
     job,
     failure: failureOf(slots, source.events?.(app) ?? []),
     progress: state === 'deploying' ? progressOf(status) : null,
+    ...(status.requests?.length && { requests: status.requests.map(formatRequest) }),
     address: isServing
       ? appAddress(info, status).url
       : kind === 'tcp'

@@ -7,7 +7,7 @@ import type { MeshParts } from '../compose.ts';
 
 /**
  * Collects the apps whose plan, deployments or slots have changed on any server, and those with an
- * unhealthy instance or a running job on this one.
+ * open request, or an unhealthy instance or a running job on this one.
  */
 export function watchApps(parts: MeshParts): AppChanges {
   const { fabric, jobRuns } = parts;
@@ -28,6 +28,7 @@ export function watchApps(parts: MeshParts): AppChanges {
       const apps = await fabric.apps();
       if (!isClosed) watchOnly(new Set(apps));
       for (const { app } of jobRuns.rows()) changed.add(app);
+      for (const app of await fabric.appsWithRequests()) changed.add(app);
       for (const app of unhealthyApps(parts)) changed.add(app);
       const taken = changed;
       changed = new Set();

@@ -1,5 +1,4 @@
 /** The commands that change apps. Each publishes a plan, which the agents then carry out. */
-import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -670,7 +669,15 @@ async function* openRequest(
     else await cancelUnfinished(mesh, app, step);
   }
   yield { id: request.id };
-  if (!signal.aborted) await once(signal, 'abort');
+
+  // The caller must know this before it loses the connection, and the request with it.
+  const isCancelled = ({ id, fate }: OpenRequest) => id === request.id && fate === 'cancelled';
+  for (let isTold = false; !signal.aborted; await pause(mesh.clock, QUEUE_POLL_MS, signal))
+    for (const app of apps)
+      if (!isTold && (await mesh.fabric.requests(app)).some(isCancelled)) {
+        isTold = true;
+        yield { id: request.id, isCancelled: true };
+      }
 }
 
 async function untilSettled({ fabric, clock }: MeshParts, app: string, signal: AbortSignal) {

@@ -9,7 +9,7 @@ import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { nextRunMs, scheduleOf } from '../../workload/schedule.ts';
 import { stateText } from '../../../supervisor/describe.ts';
 import type { Plan, SlotReport } from '../../../machines/workload/plan.ts';
-import { requestView } from '../../../machines/workload/requests.ts';
+import { formatRequest, requestView } from '../../../machines/workload/requests.ts';
 import type { HostCertificate } from '../../edge/tls/acme.ts';
 import type { Https } from '../../edge/tls/https.ts';
 import { keyId } from '../../workload/spore/signing.ts';
@@ -261,6 +261,17 @@ export async function appStatus(
   app: string,
   instances?: readonly InstanceView[],
 ): Promise<AppStatus> {
+  const requests = (await mesh.fabric.requests(app)).map(requestView);
+  const first = requests.find(({ version }) => version !== undefined);
+  if (first && (await mesh.fabric.plan(app)) === null)
+    throw fabricError(
+      'MESH_ERR_FABRIC_UNKNOWN_APP',
+      `${app} is not deployed yet. It is ${formatRequest(first)}.`,
+      {
+        hint: 'Try again when that has finished. `mesh ps` lists the release command.',
+        details: { app },
+      },
+    );
   const all = viewOf(mesh, app);
   const view = { ...all, reports: all.reports.filter((one) => isReachable(mesh, one)) };
   const serviceAddress = mesh.services.tcpAddressOf(app);
@@ -280,7 +291,7 @@ export async function appStatus(
     ...(serviceAddress !== undefined && { serviceAddress }),
     instances: instances ?? (await instanceRows(mesh, { app })),
     deployments: view.deployments,
-    requests: (await mesh.fabric.requests(app)).map(requestView),
+    requests,
     ...(mesh.https && { certificates: certificatesOf(mesh.https, view.plan) }),
     lastEnd: mesh.instanceEvents.of(app).findLast(({ reason }) => reason !== null) ?? null,
     lastFailure: mesh.routes.routeOf(app)?.failures.last ?? null,

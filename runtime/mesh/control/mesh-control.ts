@@ -352,10 +352,13 @@ export interface MeshControl
   /**
    * Gives a command of several steps its place among the other commands for these apps. Yields an
    * ID once it may begin, which each step passes as `origin.request`. After a newer command has
-   * cancelled the request, its steps reject with MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN. The request ends
+   * cancelled the request, it yields `isCancelled`, and its steps reject with MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN. The request ends
    * with the iteration.
    */
-  openRequest(request: StepsRequest, signal?: AbortSignal): AsyncIterable<{ readonly id: string }>;
+  openRequest(
+    request: StepsRequest,
+    signal?: AbortSignal,
+  ): AsyncIterable<{ readonly id: string; readonly isCancelled?: boolean }>;
   /**
    * Yields the current progress and then every change, until that generation's deployment finishes.
    */

@@ -18,7 +18,10 @@ import {
 } from '../../support/fabric-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
-import { rolloutModel } from '../../../runtime/built-in-machines/models/workload-models.ts';
+import {
+  requestModel,
+  rolloutModel,
+} from '../../../runtime/built-in-machines/models/workload-models.ts';
 import { seededRandom } from '../../support/supervised.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';
 import { playedWorkload } from '../../support/workload-tree.ts';
@@ -26,25 +29,43 @@ import { playedWorkload } from '../../support/workload-tree.ts';
 const PENDING = { generation: 1, outcome: 'pending' };
 
 modelWalk(rolloutMachine, {
-  models: [rolloutModel('blue_green'), rolloutModel('stop_first')],
+  models: [rolloutModel('blue_green'), rolloutModel('stop_first'), requestModel],
   bind: (gates) => {
-    let notify: ((view: AppView | null) => void) | undefined;
+    let listener: (view: AppView | null) => void;
+    const notify = (view) => listener({ plan: { app: 'hello', generation: 1 }, ...view });
+    /** A worker without a slot, which the rollout sees with each view of the app. */
+    const ofWorker = { changes: [{ kind: 'with', generation: 1 }], outcome: 'pending' };
+    const worker = { plan: { max: 1 }, assignments: [], reports: [], deployments: [ofWorker] };
     const fabric: Partial<Fabric> = {
+      watchPlans: (onPlans) => {
+        onPlans([{ app: 'hello' }, { app: 'hello-worker', ties: { partOf: 'hello' } }]);
+        return () => undefined;
+      },
       // The first view comes when the model says so.
-      watchApp: (_, listener) => {
-        notify = listener;
+      watchApp: (app, given) => {
+        if (app === 'hello') listener = given;
+        else given(worker);
         return () => undefined;
       },
       permit: () => gates.wait('permitSlots'),
       endDeployment: async () => ({ outcome: await gates.wait('endDeployment') }),
     };
+    const steps = {
+      check: () => gates.wait('checkRequest'),
+      rescue: () => gates.wait('rescueDatabases'),
+      awaitTurn: () => gates.wait('awaitTurn'),
+      release: () => gates.wait('runRelease'),
+      publish: () => gates.wait('publishPlan'),
+      record: () => gates.wait('recordFailure'),
+    };
     return {
-      logic: createRolloutLogic({ fabric: fabric as Fabric }),
+      logic: createRolloutLogic({ fabric: fabric as Fabric, requests: { stepsOf: () => steps } }),
       facts: {
-        'slots.changed': (seen: Pick<AppView, 'assignments' | 'reports'>) =>
-          notify?.({ ...seen, deployments: [PENDING] } as unknown as AppView),
-        'deployment.ended': ({ outcome }) =>
-          notify?.({ deployments: [{ ...PENDING, outcome }] } as unknown as AppView),
+        'slots.changed': ({ assignments, reports, isAhead }) => {
+          ofWorker.outcome = isAhead ? 'pending' : 'succeeded';
+          notify({ assignments, reports, deployments: [PENDING] });
+        },
+        'deployment.ended': ({ outcome }) => notify({ deployments: [{ ...PENDING, outcome }] }),
       },
     };
   },

@@ -2,8 +2,19 @@ import { describe, expect, it } from 'vitest';
 import { rolloutMachine } from '../../../machines/workload/rollout.machine.ts';
 import { SLOT, assignment } from '../../../runtime/built-in-machines/models/workload-samples.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
-import { given, has, iff, when, type Invariants } from '../../support/model/invariants.ts';
-import { rolloutModel } from '../../../runtime/built-in-machines/models/workload-models.ts';
+import {
+  brokenInvariants,
+  exploreSteps,
+  given,
+  has,
+  iff,
+  when,
+  type Invariants,
+} from '../../support/model/invariants.ts';
+import {
+  requestModel,
+  rolloutModel,
+} from '../../../runtime/built-in-machines/models/workload-models.ts';
 import { contextAfter } from '../../support/model/steps.ts';
 
 const OTHERS = {
@@ -59,9 +70,9 @@ const ends = (s, outcome: string) =>
   s.did('endDeployment') && has(s.last('endDeployment'), { app: 'hello', generation: 1, outcome });
 
 const COMMON: Invariants = {
-  'starts the stability period only when every slot serves': when(
+  'starts the stability period only when every slot of every process serves': when(
     (s) => s.is('watching') && !s.was('watching'),
-    (s) => allAre(s, 'serving') && s.timers.stableTime === 5_000,
+    (s) => allAre(s, 'serving') && !s.after.isAhead && s.timers.stableTime === 5_000,
   ),
   'succeeds exactly when every slot serves at the end of that period': iff(
     (s) => ends(s, 'succeeded'),
@@ -76,8 +87,12 @@ const COMMON: Invariants = {
     (s) => s.timers.PHASE_TIMEOUT_MS === 600_000,
   ),
   'reverts when a phase times out': when('after PHASE_TIMEOUT_MS', (s) => ends(s, 'reverted')),
-  'tolerates no crash in the stability period': when(
-    (s) => s.is('watching'),
+  'waits only for other processes': when(
+    (s) => s.is('waiting'),
+    (s) => allAre(s, 'serving') && s.after.isAhead,
+  ),
+  'tolerates no crash until the stability period has ended': when(
+    (s) => s.is('waiting', 'watching'),
     (s) => !badSlot(s),
   ),
   'reverts only for a bad slot, which it names, or after a timeout': when(
@@ -137,15 +152,47 @@ const INVARIANTS: Record<string, Invariants> = {
   },
 };
 
+const REQUEST: Invariants = {
+  'runs the release command only in its turn': when(
+    (s) => s.did('runRelease'),
+    (s) => s.on === 'done awaitTurn' && s.event.output === 'release',
+  ),
+  'publishes only after the release command, or without one': when(
+    (s) => s.did('publishPlan'),
+    (s) => s.on === 'done runRelease' || s.event.output === 'publish',
+  ),
+  'checks a stale draft again': when(
+    (s) => s.event.output === 'draft',
+    (s) => s.did('checkRequest'),
+  ),
+  'records every error and timeout': when(
+    (s) => /^(?:error|after) /.test(s.on) && !s.was('recording'),
+    (s) => s.did('recordFailure'),
+  ),
+};
+
+const PREPARING = ['checking', 'rescuing', 'queued', 'releasing', 'publishing', 'recording'];
+const STEPS = 'checkRequest rescueDatabases awaitTurn runRelease publishPlan recordFailure';
+
 for (const strategy of ['blue_green', 'stop_first'] as const)
   machineSuite(rolloutMachine, {
     ...rolloutModel(strategy),
-    unreachable: Object.fromEntries(
-      OTHERS[strategy].map((state) => [`running.${state}`, `Not a step of ${strategy}.`]),
+    unreachable: Object.fromEntries([
+      ...OTHERS[strategy].map((state) => [`running.${state}`, `Not a step of ${strategy}.`]),
+      ...PREPARING.map((state) => [`preparing.${state}`, 'Only a command enters it.']),
+    ]),
+    unused: Object.fromEntries(
+      STEPS.split(' ').map((name) => [`actors: ${name}`, 'Only a command uses it.']),
     ),
     variants: [THREE_SLOTS],
     invariants: { ...COMMON, ...INVARIANTS[strategy] },
   });
+
+it('a command keeps its invariants on every path', () => {
+  const { steps } = exploreSteps(rolloutMachine, requestModel);
+  expect(brokenInvariants(steps, REQUEST)).toEqual([]);
+  expect(PREPARING.filter((state) => !steps.some((step) => step.is(state)))).toEqual([]);
+});
 
 describe('rollout', () => {
   const input = { app: 'hello', generation: 1, strategy: 'blue_green' };

@@ -1,5 +1,6 @@
 import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import type { SlotReport } from '../../../../machines/workload/plan.ts';
+import { formatRequest } from '../../../../machines/workload/requests.ts';
 import type { EdgeFailure } from '../../../edge/telemetry.ts';
 import type { HostCertificate } from '../../../edge/tls/acme.ts';
 import type { AppDisk } from '../../../dashboard/ui/views.types.ts';
@@ -105,19 +106,24 @@ async function listApps(
         ...(hasDisk ? ['disk'] : []),
         'why',
       ],
-      apps.map(({ app, state, endpoints, plan, deployments, disk, why, actorProblems }) => {
-        const deployed = deployments.find(({ changes }) => changes?.[0]?.kind !== 'stop');
-        return [
-          app,
-          formatAppState(state),
-          endpoints.length,
-          plan.version,
-          shortDigest(plan.digest),
-          deployed === undefined ? '-' : age(deployed.startedAtMs, Date.now()),
-          ...(hasDisk ? [disk ? byteCount(disk.totalBytes) : '-'] : []),
-          why ?? actorProblems?.map(({ text }) => text).join('; ') ?? '',
-        ];
-      }),
+      apps.map(
+        ({ app, state, endpoints, plan, deployments, disk, why, requests, actorProblems }) => {
+          const deployed = deployments.find(({ changes }) => changes?.[0]?.kind !== 'stop');
+          return [
+            app,
+            formatAppState(state),
+            endpoints.length,
+            plan.version,
+            shortDigest(plan.digest),
+            deployed === undefined ? '-' : age(deployed.startedAtMs, Date.now()),
+            ...(hasDisk ? [disk ? byteCount(disk.totalBytes) : '-'] : []),
+            why ??
+              requests?.map(formatRequest).at(0) ??
+              actorProblems?.map(({ text }) => text).join('; ') ??
+              '',
+          ];
+        },
+      ),
     ),
   );
   const failing = sorted.filter(({ state }) => FAILING_STATES.includes(state));
@@ -179,6 +185,8 @@ function formatStatus(status: StatusView, nowMs: number): string {
       plan.strategy,
   ];
   parts.push(...formatServing(deployments, nowMs));
+  for (const request of status.requests ?? [])
+    parts.push(`${formatRequest(request)}, since ${age(request.since, nowMs)}`);
   for (const { text, command } of status.actorProblems ?? [])
     parts.push(`actors: ${text}. See: ${command}`);
   if (plan.hosts) parts.push(`hosts: ${plan.hosts.map(formatClaim).join(', ')}`);
@@ -197,6 +205,10 @@ function formatStatus(status: StatusView, nowMs: number): string {
     const message = lastEnd.reason?.message ?? '';
     parts.push('', formatEvent('restart', { ...lastEnd, message }, nowMs));
   }
+
+  const { reason } = deployments[0] ?? {};
+  if (reason?.code === 'MESH_ERR_FABRIC_RELEASE')
+    parts.push('', reason.message, ...(reason.logTail ?? []).map((line) => `  ${line}`));
 
   if (certificates.length > 0)
     parts.push('', ...certificates.map((certificate) => formatCertificate(certificate, nowMs)));

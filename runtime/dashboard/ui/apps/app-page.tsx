@@ -59,6 +59,11 @@ export function AppPage({ name }: { readonly name: string }) {
             <Steps app={app} />
           </div>
         )}
+        {app.requests?.map((text, index) => (
+          <p key={index} class="under-way">
+            {text}
+          </p>
+        ))}
         {app.kind === 'job' ? <Schedule app={app} /> : <Meters view={view} />}
       </section>
       <Changes app={app} />

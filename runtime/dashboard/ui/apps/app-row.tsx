@@ -47,8 +47,10 @@ function Rows({ app, servers, height }: RowProps & { readonly height: number | n
   const isDrawn = height === null;
   const below = isFailing(app) ? (
     <StatusReason app={app} />
+  ) : app.state === 'deploying' ? (
+    <Steps app={app} />
   ) : (
-    app.state === 'deploying' && <Steps app={app} />
+    app.requests?.[0]
   );
   return (
     <>
