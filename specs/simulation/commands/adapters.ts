@@ -1,5 +1,5 @@
 /** Everything that the simulation replaces in the product, apart from the clock and etcd. */
-import { readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { databasePackage, sourceOf } from './packages.ts';
 import { owners, sleep } from './virtual-time.ts';
@@ -62,7 +62,8 @@ function createSporeFiles([{ paths, tiesOf }]) {
   };
 }
 
-async function createRepo() {
+async function createRepo([folder]) {
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
   const { product } = serverHere();
   return {
     async manifest(digest: string) {

@@ -45,6 +45,8 @@ class Player {
     // A push may wait for another one, and the mesh learns of it only after its build.
     const onPacked = () => (call.beganMs = clock.now());
     void perform(server, command, this.#history.hasVolume, onPacked).then((result) => {
+      // The end of the world breaks the connection of a command that hangs.
+      if (world.isOver) return;
       const serving = world.live.length > 0 ? world.serving() : [];
       Object.assign(call, result, { codes: codesOf(result.error), endedMs: clock.now(), serving });
       world.note(`${nameOf(call)} exits with ${call.exitCode} ${JSON.stringify(call.error) ?? ''}`);

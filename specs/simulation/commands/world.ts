@@ -27,6 +27,7 @@ export class World {
   readonly #startMs: number;
   nextPort = randomInt(11_000, 31_000);
   pause = new Pause();
+  isOver = false;
 
   constructor({ hasEtcd, lagMs }) {
     resetClock();
@@ -50,6 +51,7 @@ export class World {
 
   async [Symbol.asyncDispose](): Promise<void> {
     using _ = this.folder;
+    this.isOver = true;
     this.pause.resume();
     await finish(Promise.all(this.live.map((server) => server.kill())), 'The shutdown');
   }
