@@ -69,10 +69,7 @@ const EFFECTS = {
     state.good.length > 1 && withVersion(state, state.good.at(-2), state.good.slice(0, -2)),
   stop: (state) => exists(state) && stopped(state),
   rm: (state) => exists(state) && removed(state),
-  'rm --data': (state) =>
-    exists(state)
-      ? { ...removed(state), volume: undefined }
-      : state.hasData && { ...state, volume: undefined },
+  'rm --data': (state) => ({ ...(exists(state) ? removed(state) : state), volume: undefined }),
   restart: started,
   scale: (state, { number }) => exists(state) && { ...started(state), instances: number },
   'scale worker': (state, { number }) =>
@@ -93,6 +90,12 @@ const STAGES = {
   'rm --data': (state) => [...STAGES.rm(state), removed(state)],
   'db add': (state) => [{ ...state, hasDatabase: true }],
   'data import': (state, call) => [stopped(state), stopped(EFFECTS[call.name](state, call))],
+};
+
+/** The model does not follow whether an empty volume or the app of a worker exists. */
+const MAY_FIND_NOTHING = {
+  'rm --data': (state) => !exists(state) && state.volume === undefined,
+  'scale worker': (state) => !hasWorker(state) || state.good.length === 0,
 };
 
 export const overlaps = (a, b) => a !== b && a.beganMs <= b.endedMs && b.beganMs <= a.endedMs;
@@ -132,7 +135,7 @@ function statesAfter(state, call, calls) {
   const failed = [state, bare, isFirst && { ...next, ...unproven, api: state.api }];
 
   if (outcome === 'succeeded') return afterSuccess(state, call, calls);
-  if (outcome === 'refused') return [(!next || name === 'scale worker') && state];
+  if (outcome === 'refused') return [(!next || MAY_FIND_NOTHING[name]?.(state)) && state];
   if (outcome === 'unknown') return [...failed, !KINDS[kind]?.isBad && next, ...stages];
   if (outcome === 'failed') return failed;
   if (isDeployment(call)) return [state, bare];
@@ -175,9 +178,8 @@ function differences(state, stored): string[] {
  * Returns the differences between `stored` and the closest state that the calls permit, or undefined if no order explains their
  * exit codes.
  */
-export function compareWithModel({ setUp, hasVolume }, calls, stored): string[] | undefined {
-  const empty = { ...EMPTY, hasData: hasVolume };
-  const start = setUp.reduce((state, command) => EFFECTS[command.name](state, command), empty);
+export function compareWithModel({ setUp }, calls, stored): string[] | undefined {
+  const start = setUp.reduce((state, command) => EFFECTS[command.name](state, command), EMPTY);
   return endsOf(start, calls, calls, mustPrecede)
     .map((state) => differences(state, stored))
     .toArray()
