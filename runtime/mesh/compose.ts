@@ -306,6 +306,7 @@ async function createPorts(
       clock,
       pool,
       onNoLog: (instance, error) => warn(`starting ${instance} without a log`, error),
+      onNoRelay: (error) => warn('starting a log relay, so a full disk can stop apps', error),
     }),
     ports: services,
     ownPorts: createOwnPorts({

@@ -19,7 +19,10 @@ export interface ProcessSpec {
   readonly cwd: string;
   /** Becomes MESH_TOKEN in the environment. */
   readonly token: string;
-  /** The file that stdout and stderr are appended to. Logging continues if the runtime exits. */
+  /**
+   * The file that stdout and stderr are appended to. Logging continues if the runtime exits. Output
+   * that cannot be written is dropped, without an error for the process.
+   */
   readonly logPath: string;
   /**
    * With `kill`, the process dies with the runtime, even if the runtime crashes. PR_SET_PDEATHSIG
@@ -85,7 +88,8 @@ export interface Processes {
   /**
    * Calls the listener once, within 50 ms of the exit, even if the process is not a child of this
    * one. If it has already exited, the call comes on the next turn. After a stop signal, the call
-   * waits until the instance's other processes have exited too, or until SIGKILL or `reap`.
+   * waits until the instance's other processes have exited too, or until SIGKILL or `reap`. It
+   * also waits until the output of a process that this runtime started is in the log.
    */
   watchExit(identity: ProcessIdentity, listener: (exit: ProcessExit) => void): Unsubscribe;
   /**
@@ -99,8 +103,8 @@ export interface Processes {
    */
   signal(identity: ProcessIdentity, signal: StopSignal | 'SIGKILL'): Promise<boolean>;
   /**
-   * Kills the rest of the group after its leader has exited, and resolves to the number killed.
-   * Idempotent.
+   * Kills the rest of the group after its leader has exited, and resolves to the number killed
+   * once their output is in the log. Idempotent.
    */
   reap(identity: ProcessIdentity): Promise<number>;
   /**

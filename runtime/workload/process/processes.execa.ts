@@ -25,7 +25,7 @@ import type {
 import { pause, type Clock, type TimerId } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { InstanceImage } from '../../../machines/workload/confinement.ts';
-import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
+import type { ProcessExit, ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
 import { outwardOf } from '../image/links.ts';
@@ -37,6 +37,7 @@ import { findControlGroups, type ControlGroups } from './control-groups.ts';
 import { ExitWatcher } from './exit-watcher.ts';
 import { GracefulStops } from './graceful-stops.ts';
 import { inheritedFds } from './inherited-fds.ts';
+import { findRelay, flushRelay, forgetRelay, openRelay, replaceSpare } from './log-relay.ts';
 import { openNetwork, type OpenNetwork } from './own-network.ts';
 import { limitForwarders, portsToForward, processesOf } from './own-ports.ts';
 import { isRunning, orNull, readBootId, readStat, requireProc } from './proc.ts';
@@ -71,6 +72,8 @@ interface ProcessesOptions {
   readonly reapTimeoutMs?: number;
   /** Called if an instance's log cannot be written. The instance then starts without a log. */
   readonly onNoLog?: (instance: string, error: unknown) => void;
+  /** Called the first time that an instance has to write to its log without a relay. */
+  readonly onNoRelay?: (error: unknown) => void;
   /** Default: this server's cgroups, if they are usable. */
   readonly groups?: ControlGroups | null;
   /** See `inspect`. */
@@ -95,6 +98,7 @@ export function createProcesses(options: ProcessesOptions): Processes {
   const prlimit = canMark() ? programOnPath('prlimit') : null;
   const memory = new MemoryWatch(clock);
   const { groups = findControlGroups(), pool } = options;
+  let { onNoRelay } = options;
 
   const isOver = (identity: ProcessIdentity): boolean =>
     memory.isOver(identity) || (groups?.isOverMemory(identity.token) ?? false);
@@ -104,7 +108,12 @@ export function createProcesses(options: ProcessesOptions): Processes {
     stops.cancel(identity);
     const killed = groups?.kill(identity.token) ?? 0;
     const endedAtTicks = exits.endedAtTicks(identity);
-    const others = await reapGroup(identity, { clock, timeoutMs, endedAtTicks });
+    const [others] = await Promise.all([
+      reapGroup(identity, { clock, timeoutMs, endedAtTicks }),
+      findRelay(identity.token),
+    ]);
+    await flushRelay(identity.token);
+    forgetRelay(identity.token);
     // A killed process takes a moment to leave its cgroup. A cgroup that remains is removed the
     // next time the runtime starts.
     for (let left = REMOVE_TRIES; left > 0 && groups?.remove(identity.token) === false; left--)
@@ -133,16 +142,27 @@ export function createProcesses(options: ProcessesOptions): Processes {
         signal,
         masked,
         onNoLog,
+        onNoRelay(error) {
+          onNoRelay?.(error);
+          onNoRelay = undefined;
+        },
         prlimit,
         groups,
         pool,
         onStarted: (identity, child) => exits.own(identity, child, spec.onRuntimeDeath === 'kill'),
       }),
     isAlive: async (identity) => confirm(identity) !== null,
-    watchExit: (identity, listener) =>
-      stops.watch(identity, (exit) =>
-        listener(isOver(identity) ? { ...exit, isOverMemory: true } : exit),
-      ),
+    watchExit(identity, listener) {
+      let isWatched = true;
+      const unwatch = stops.watch(identity, (exit) => {
+        const seen: ProcessExit = isOver(identity) ? { ...exit, isOverMemory: true } : exit;
+        void flushRelay(identity.token).then(() => isWatched && listener(seen));
+      });
+      return () => {
+        isWatched = false;
+        unwatch();
+      };
+    },
     limitMemory: (identity, megabytes) =>
       groups?.limitsMemory(identity.token) ? () => undefined : memory.watch(identity, megabytes),
     async signal(identity, signal) {
@@ -241,6 +261,7 @@ interface LaunchOptions extends Tools {
   readonly masked: readonly number[];
   /** Called if an instance's log cannot be written. The instance then starts without a log. */
   readonly onNoLog: (instance: string, error: unknown) => void;
+  readonly onNoRelay: (error: unknown) => void;
 }
 
 interface Child {
@@ -305,7 +326,11 @@ async function launchIn(
     try {
       return await launchOnce(spec, command, options, execa);
     } catch (error) {
+      await flushRelay(spec.token);
+      forgetRelay(spec.token);
       if (!isBusy(error) || attempt >= BUSY_RETRIES) throw error;
+    } finally {
+      setImmediate(replaceSpare);
     }
     await pause(options.clock, BUSY_PAUSE_MS);
   }
@@ -318,7 +343,12 @@ async function launchOnce(
   execa: typeof Execa,
 ): Promise<ProcessIdentity> {
   const logBytes = command.isSandboxed ? sizeOf(spec.logPath) : null;
-  const child = start(spec, command, options, execa);
+  using opened = new DisposableStack();
+  const [log, nothing] = openStreams(spec, opened, options.onNoLog);
+  const isDiscarded = log === nothing || spec.logPath === '/dev/null';
+  const output = isDiscarded ? log : await relayTo(log, spec, opened, options);
+  const child = start(spec, command, { output, nothing, masked: options.masked }, execa);
+  opened.dispose();
   const { pid } = child.process;
   const { clock, onStarted } = options;
   if (pid === undefined)
@@ -331,6 +361,7 @@ async function launchOnce(
   if (command.tools.length === 0) return identity;
   const program = await executed(spec, command, child, clock);
   const mayNotHaveRun = logBytes !== null && program === pid && child.process.exitCode === 1;
+  if (mayNotHaveRun) await flushRelay(spec.token);
   if (mayNotHaveRun && hasLostMount(spec.logPath, logBytes))
     throw processError(
       'MESH_ERR_PROCESS_SPAWN_FAILED',
@@ -357,17 +388,42 @@ function sizeOf(path: string): number {
   }
 }
 
+/** Returns a pipe to a log relay, or the log itself if no relay can be started. */
+async function relayTo(
+  log: number,
+  spec: ProcessSpec,
+  opened: DisposableStack,
+  { onNoRelay }: LaunchOptions,
+): Promise<number> {
+  try {
+    const pipe = await openRelay(spec, opened);
+    giveToUser(pipe, spec);
+    return pipe;
+  } catch (error) {
+    onNoRelay(error);
+    return log;
+  }
+}
+
+/** Programs may also open /dev/stdout by path, which requires access to the file or pipe. */
+function giveToUser(fd: number, { confinement }: ProcessSpec): void {
+  const user = confinement?.user ?? null;
+  if (user !== null) fchownSync(fd, user, user);
+}
+
+interface Descriptors extends Pick<LaunchOptions, 'masked'> {
+  readonly output: number;
+  readonly nothing: number;
+}
+
 function start(
   spec: ProcessSpec,
   command: LaunchCommand,
-  { masked, onNoLog }: LaunchOptions,
+  { output, nothing, masked }: Descriptors,
   execa: typeof Execa,
 ): Child {
-  using opened = new DisposableStack();
-  const [log, nothing] = openStreams(spec, opened, onNoLog);
-  // Use files, never pipes: a pipe would tie the process's lifetime to the process at the other
-  // end.
-  const stdio: ('ignore' | number)[] = ['ignore', log, log];
+  // Node's own pipes would tie the process's lifetime to the runtime.
+  const stdio: ('ignore' | number)[] = ['ignore', output, output];
   for (const fd of masked) {
     while (stdio.length < fd) stdio.push('ignore');
     stdio[fd] = nothing;
@@ -407,9 +463,7 @@ function openStreams(
     const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
     try {
       const log = opened.adopt(openSync(spec.logPath, LOG_FLAGS, 0o600), closeSync);
-      const user = spec.confinement?.user ?? null;
-      // Programs may also open /dev/stdout by path, which requires access to the file.
-      if (user !== null && spec.logPath !== '/dev/null') fchownSync(log, user, user);
+      if (spec.logPath !== '/dev/null') giveToUser(log, spec);
       return [log, nothing];
     } catch (error) {
       // A full disk is not the app's fault, so start the app and discard its output.

@@ -105,7 +105,9 @@ describe('Processes (execa)', () => {
       );
       // Those that this process itself was given by whoever started it.
       const masked = inheritedFds().map(() => '/dev/null');
-      expect(targets()).toEqual(['/dev/null', spec.logPath, spec.logPath, ...masked]);
+      const pipe = readlinkSync(`/proc/${pid}/fd/1`);
+      expect(pipe).toMatch(/^pipe:/);
+      expect(targets()).toEqual(['/dev/null', pipe, pipe, ...masked]);
       expect(readStat(pid)).toMatchObject({ pid, group: pid, session: pid });
     });
 
@@ -510,7 +512,11 @@ describe('Processes that an earlier runtime started', () => {
     const targets = readdirSync(folder).flatMap(
       (fd) => orNull(() => readlinkSync(`${folder}/${fd}`)) ?? [],
     );
-    expect(targets.filter((target) => /^(?:pipe|socket):/.test(target))).toEqual([]);
+    const toRelay = readlinkSync(`${folder}/1`);
+    expect(targets.filter((target) => /^(?:pipe|socket):/.test(target))).toEqual([
+      toRelay,
+      toRelay,
+    ]);
   });
 
   it(
