@@ -7,6 +7,7 @@ import { periodic, type PeriodicTask } from '../../actors/background/periodic.ac
 import { BACKGROUND_ID } from '../../actors/workload/paths.ts';
 import type { AnyChildSpec, SupervisorSpec } from '../../supervisor/index.ts';
 import { SAMPLE_MS } from '../dashboard/views/usage-history.ts';
+import { adjustReserve } from '../system/space-reserve.ts';
 import { AppActors } from './actors/app-actors.ts';
 import { pruneVersions } from './apps/orphans.ts';
 import { CertificateReloader } from './certificates/certificate-reloader.ts';
@@ -63,7 +64,7 @@ export function openFeatures(parts: MeshParts, stack: AsyncDisposableStack): Fea
 
 /** The subtree `mesh/background`. A feature that is not configured has no child. */
 export function backgroundSpec(
-  { clock, servers, https, identities, packages }: MeshParts,
+  { clock, servers, https, identities, packages, paths }: MeshParts,
   { actors, data: { backups, moves, expire }, jobs, measurements, alerts, reloader }: Features,
   dashboard: Dashboard,
 ): SupervisorSpec {
@@ -90,6 +91,7 @@ export function backgroundSpec(
     task('backups', 10_000, () => backups.runIfDue(), { ...copying, shutdown: 'brutal_kill' }),
     task('replaced-data', 600_000, expire, copying),
     task('package-gc', 600_000, () => packages.sweep()),
+    task('reserve', 2_000, () => adjustReserve(paths.reserve)),
     identities && task('certificate-reload', 2_000, () => reloader.poll(identities)),
     task('usage', SAMPLE_MS, () => measurements.sample(), immediately),
     task('app-actors', 60_000, () => actors.check(), {

@@ -1,9 +1,10 @@
 /**
  * Reserves disk space in the state directory, so that a mesh can start on a full disk. Without it
- * no database could be opened, and apps that are still running would be unreachable.
+ * no database could be opened, and apps that are still running would be unreachable. A running mesh
+ * uses half of the reserve, so that it can still replace an instance that exits.
  */
 import { randomBytes } from 'node:crypto';
-import { existsSync, rmSync, statSync, statfsSync, writeFileSync } from 'node:fs';
+import { existsSync, rmSync, statSync, statfsSync, truncateSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { isNoSpace } from './file-errors.ts';
 
@@ -27,6 +28,17 @@ export function keepReserve(path: string, freeBytes = freeBytesAt(path)): void {
     rmSync(path, { force: true });
     if (!isNoSpace(error)) throw error;
   }
+}
+
+/**
+ * Frees half of the reserve if the disk is full, and restores the reserve when there is ample space.
+ * Whatever filled the disk may take the freed space too, so the other half is kept for the next start.
+ */
+export function adjustReserve(path: string, freeBytes = freeBytesAt(path)): void {
+  if (freeBytes >= 2 * RESERVE_BYTES) return keepReserve(path, freeBytes);
+  const half = RESERVE_BYTES / 2;
+  const size = statSync(path, { throwIfNoEntry: false })?.size ?? 0;
+  if (freeBytes < half && size > half) truncateSync(path, half);
 }
 
 function freeBytesAt(path: string): number {

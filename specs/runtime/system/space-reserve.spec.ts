@@ -1,7 +1,11 @@
 import { existsSync, statSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { RESERVE_BYTES, keepReserve } from '../../../runtime/system/space-reserve.ts';
+import {
+  RESERVE_BYTES,
+  adjustReserve,
+  keepReserve,
+} from '../../../runtime/system/space-reserve.ts';
 import { startMesh } from '../../../runtime/mesh/mesh.ts';
 import { needs } from '../../support/needs.ts';
 import { scratch } from '../../support/scratch.ts';
@@ -29,5 +33,18 @@ describe('keepReserve', () => {
     const mesh = await startMesh(options);
     expect(await mesh.info()).toMatchObject({ home: options.home });
     await mesh.stop();
+  });
+});
+
+describe('adjustReserve', () => {
+  it('frees half of the reserve on a full disk, and restores it only with ample space', () => {
+    using folder = scratch();
+    const path = folder.file('reserve');
+    keepReserve(path);
+    const mebibytesAfter = (freeMib: number): number => {
+      adjustReserve(path, freeMib * 2 ** 20);
+      return statSync(path).size / 2 ** 20;
+    };
+    expect([5, 3, 0, 9, 16].map(mebibytesAfter)).toEqual([8, 4, 4, 4, 8]);
   });
 });
