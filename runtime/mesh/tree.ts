@@ -33,10 +33,7 @@ export interface MeshChildren {
   readonly controller: ChildSpec;
 }
 
-/**
- * The restarts allowed within five seconds under one agent. A dozen apps whose actors each restart
- * a few times during one outage must not take the agent down.
- */
+/** The restarts allowed within five seconds among an agent's instances, and among its certificates. */
 const AGENT_INTENSITY = 50;
 
 const supervisorOf = (id: string): SupervisorSpec => ({
@@ -53,7 +50,9 @@ export const agentSubtree = (
 ): SupervisorSpec => ({
   id: name,
   type: 'supervisor',
-  intensity: AGENT_INTENSITY,
+  // On a full disk, every pair keeps restarting with its own backoff. With enough pairs, any limit
+  // would escalate until it stops the mesh and its edge.
+  intensity: Infinity,
   children: [
     ...(hasCertificates ? [supervisorOf(CERTIFICATES_ID)] : []),
     supervisorOf(INSTANCES_ID),
