@@ -56,11 +56,14 @@ function reportSlot(ports: WorkloadPorts, report: ReturnType<typeof reportOf>): 
   // Generation 0 means a leftover instance of an app that was stopped while the runtime was down.
   // It belongs to no deployment.
   if (report.generation === 0) return;
-  ports.fabric
-    .reportSlot({ ...report, updatedAtMs: ports.clock.now() })
-    .catch((error: unknown) =>
-      ports.tree.send(pairPath(report), { type: 'report.failed', ...causeOf(error) }),
-    );
+  const path = pairPath(report);
+  ports.fabric.reportSlot({ ...report, updatedAtMs: ports.clock.now() }).then(
+    () => ports.unreported?.delete(path),
+    (error: unknown) => {
+      ports.unreported?.add(path);
+      ports.tree.send(path, { type: 'report.failed', ...causeOf(error) });
+    },
+  );
 }
 
 const contextOf = (tree: Supervision, slot: Slot): AgentAppContext | undefined =>

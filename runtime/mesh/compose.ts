@@ -334,6 +334,7 @@ async function createPorts(
     },
     homeId,
     paused: new Set(),
+    unreported: new Set(),
     onInstance: (record, event) => instanceEvents.note(record, event, clock.now()),
     onRuntimeDeath: options.onRuntimeDeath ?? 'keep',
   };

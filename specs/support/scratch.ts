@@ -6,9 +6,9 @@ import { join, dirname } from 'node:path';
 export type Scratch = ReturnType<typeof scratch>;
 
 /** Makes a private temporary folder, removed with all in it at the end of a `using` block. */
-export function scratch() {
+export function scratch(parent = tmpdir()) {
   // The name is short, because the path of a Unix socket is limited to 107 bytes.
-  const path = mkdtempSync(join(tmpdir(), 's-'));
+  const path = mkdtempSync(join(parent, 's-'));
   return {
     path,
     file: (name) => join(path, name),

@@ -136,6 +136,8 @@ export interface WorkloadPorts {
   readonly onInstance?: (record: InstanceRecord, change: InstanceChange) => void;
   /** Apps that are paused while their volume is copied. Their failed health checks are ignored. */
   readonly paused?: Set<string>;
+  /** The paths of the pairs whose newest report could not be stored. */
+  readonly unreported?: Set<string>;
   /** Identifies this mesh's state directory in the environment of its processes. */
   readonly homeId: string;
   readonly onRuntimeDeath: 'keep' | 'kill';

@@ -1,5 +1,5 @@
 /** Builds the status views of a running mesh from the fabric and the supervision tree. */
-import { instancePath } from '../../../actors/workload/paths.ts';
+import { instancePath, pairPath } from '../../../actors/workload/paths.ts';
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';
 import { CodedError, codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
@@ -8,7 +8,7 @@ import type { InstanceRecord } from '../../../machines/workload/instance-record.
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { nextRunMs, scheduleOf } from '../../workload/schedule.ts';
 import { stateText } from '../../../supervisor/describe.ts';
-import type { Plan, SlotReport } from '../../../machines/workload/plan.ts';
+import type { Endpoint, Plan, SlotReport } from '../../../machines/workload/plan.ts';
 import { formatRequest, requestView } from '../../../machines/workload/requests.ts';
 import type { HostCertificate } from '../../edge/tls/acme.ts';
 import type { Https } from '../../edge/tls/https.ts';
@@ -73,7 +73,9 @@ export async function ownInstanceRows(
     node: record.node,
     instance: record.instance,
     role: record.role,
-    state: stateOf(instanceState(mesh, record), record, reportOf(record)),
+    state:
+      (await unreportedState(mesh, record)) ??
+      stateOf(instanceState(mesh, record), record, reportOf(record)),
     pid: record.process?.pid ?? null,
     ...(await addressOf(mesh, record)),
     digest: record.digest,
@@ -98,6 +100,33 @@ async function addressOf(
 ): Promise<Pick<InstanceView, 'port' | 'socket'>> {
   const { socket } = await files.settings(digest, instance).catch(() => DEFAULT_SETTINGS);
   return socket === undefined ? { port } : { port: null, socket };
+}
+
+/**
+ * The state of an instance whose slot cannot store its report, or undefined for any other instance.
+ * Such a slot keeps restarting and checks no health. These states also tell the other servers that
+ * the stored report is stale.
+ */
+async function unreportedState({ ports }: MeshParts, record: InstanceRecord) {
+  if (ports.unreported?.has(pairPath(record)) !== true) return undefined;
+  const isAlive = record.process === null || (await ports.processes.isAlive(record.process));
+  return isAlive ? 'unknown' : 'gone';
+}
+
+/** The agents whose stored reports of an app are stale, because they cannot store newer ones. */
+export function staleAgents(
+  { ports, servers }: MeshParts,
+  { assignments, reports }: AppView,
+  instances: readonly InstanceView[],
+): ReadonlySet<string> {
+  const own = assignments.filter((slot) => ports.unreported?.has(pairPath(slot)));
+  const flagged = instances.filter(({ state }) => state === 'unknown' || state === 'gone');
+  const unconfirmed = reports.filter(({ node: agent, state }) => {
+    const server = servers?.serverOf(agent);
+    const isFull = server !== undefined && servers?.hasFullDisk(server) === true;
+    return isFull && state !== 'stopped' && !instances.some((one) => one.node === agent);
+  });
+  return new Set([...own, ...flagged, ...unconfirmed].map(({ node: agent }) => agent));
 }
 
 /** A crash-looping instance is not reported as healthy just because it is up at the moment. */
@@ -211,6 +240,18 @@ async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
     : { state: 'scheduled', why: `The next run is at ${new Date(next).toISOString()}.` };
 }
 
+/** Replaces a verdict that rests on missing reports. */
+function withStale(verdict: Verdict, stale: ReadonlySet<string>): Verdict {
+  if (stale.size === 0 || verdict.state === 'failed' || verdict.whyCode) return verdict;
+  const unknown =
+    `The state of its instances on ${[...stale].join(', ')} is unknown, because it cannot be stored. ` +
+    'Check whether the disk is full.';
+  const isKept = verdict.state === 'deploying' || verdict.state === 'crash_looping';
+  return isKept
+    ? { ...verdict, why: `${verdict.why} ${unknown}` }
+    : { state: 'degraded', why: unknown };
+}
+
 const failedWith = (error: unknown): Verdict => ({
   state: 'failed',
   why: [errorMessage(error), ...(error instanceof CodedError ? [error.hint] : [])].join(' '),
@@ -272,14 +313,19 @@ export async function appStatus(
         details: { app },
       },
     );
+  const rows = instances ?? (await instanceRows(mesh, { app }));
   const all = viewOf(mesh, app);
-  const view = { ...all, reports: all.reports.filter((one) => isReachable(mesh, one)) };
+  const stale = staleAgents(mesh, all, rows);
+  const reports = all.reports.filter((one) => isReachable(mesh, one) && !stale.has(one.node));
+  const view = { ...all, reports };
+  const isGone = ({ instance }: Endpoint): boolean =>
+    rows.some((row) => row.instance === instance && row.state === 'gone');
   const serviceAddress = mesh.services.tcpAddressOf(app);
   const { partOf } = view.plan.ties ?? {};
   const nameClashes = partOf === undefined ? mesh.services.clashesOf(app, view.deployments) : [];
   return {
     app,
-    ...(await stateOfApp(mesh, view).catch(failedWith)),
+    ...withStale(await stateOfApp(mesh, view).catch(failedWith), stale),
     plan: view.plan,
     signedBy: await signerOf(mesh, view.plan.digest),
     ...(await imageFlag(mesh, view.plan.digest)),
@@ -287,9 +333,11 @@ export async function appStatus(
     ...(nameClashes.length > 0 && { nameClashes }),
     budget: await mesh.fabric.budget(app),
     slots: view.reports,
-    endpoints: (await mesh.fabric.endpoints(app)).filter((one) => isReachable(mesh, one)),
+    endpoints: (await mesh.fabric.endpoints(app)).filter(
+      (one) => isReachable(mesh, one) && !isGone(one),
+    ),
     ...(serviceAddress !== undefined && { serviceAddress }),
-    instances: instances ?? (await instanceRows(mesh, { app })),
+    instances: rows,
     deployments: view.deployments,
     requests,
     ...(mesh.https && { certificates: certificatesOf(mesh.https, view.plan) }),

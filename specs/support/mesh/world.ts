@@ -60,8 +60,8 @@ function inlinePool() {
 }
 
 /** The end of a world waits for its mesh, so that no process outlives a spec. */
-export async function meshWorld() {
-  const folder = scratch();
+export async function meshWorld({ parent }: { parent?: string } = {}) {
+  const folder = scratch(parent);
   const home = folder.file('home');
   const paths = homePaths(home);
   const { publicKey, keyPath } = await generateKey('dev', folder.path);

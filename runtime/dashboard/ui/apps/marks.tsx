@@ -11,6 +11,7 @@ const BAD: ReadonlySet<string> = new Set([
   'failed',
   'unresponsive',
   'stuck',
+  'gone',
   'crash looping',
 ]);
 
@@ -26,7 +27,7 @@ export type Marked = Pick<InstanceLine, 'instance' | 'role' | 'state'>;
 
 /** No instance of a crash-looping app is marked as healthy. */
 export function markOf({ role, state }: Marked, app?: WorkloadLine['state']): MarkKind {
-  if (state === 'unattended') return 'unknown';
+  if (state === 'unattended' || state === 'unknown') return 'unknown';
   if (BAD.has(state) || app === 'crash_looping') return 'bad';
   if (role === 'retired') return 'gone';
   return role === 'active' ? 'good' : 'next';
