@@ -12,6 +12,7 @@ import {
   rolloutMachine,
   type NextStep,
   type RolloutEvent,
+  type Step,
 } from '../../machines/workload/rollout.machine.ts';
 import { childSpec, type SupervisorSpec } from '../../supervisor/index.ts';
 import { ROLLOUTS, rolloutId } from './paths.ts';
@@ -217,7 +218,7 @@ export function createRolloutLogic({
   readonly requests?: RequestPort;
 }) {
   const step = <Output>(run: (steps: RequestSteps, signal: AbortSignal) => Promise<Output>) =>
-    fromPromise<Output, { readonly request: string | undefined }>(async ({ input, signal }) => {
+    fromPromise<Output, Step>(async ({ input, signal }) => {
       const steps = requests?.stepsOf(input.request ?? '');
       if (steps === undefined) throw new Error('The command has ended.');
       return run(steps, signal);
@@ -263,7 +264,8 @@ export const rolloutsSpec = (logic: ReturnType<typeof createRolloutLogic>): Supe
   id: 'rollouts',
   type: 'supervisor',
   strategy: 'simple_one_for_one',
-  intensity: 50,
+  // On a full disk, every rollout keeps crashing. Each has a backoff.
+  intensity: Infinity,
   children: [
     {
       id: 'rollout',

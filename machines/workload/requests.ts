@@ -106,8 +106,6 @@ export function withRequest(
 export const isReleasing = ({ claim, failure }: OpenRequest): boolean =>
   claim !== undefined && failure === undefined;
 
-const isExclusive = ({ kind }: OpenRequest): boolean => kind === 'removal' || kind === 'data';
-
 export const isDeploying = ({ kind, fate }: OpenRequest): boolean =>
   FATES[kind].version !== undefined && fate === undefined;
 
@@ -117,11 +115,14 @@ export function blockerOf(
   own: OpenRequest,
   releases: boolean,
 ): OpenRequest | undefined {
-  const waitsForRelease = releases || isExclusive(own);
+  const waitsForRelease = releases || own.kind === 'removal' || own.kind === 'data';
   const release = all.find((one) => waitsForRelease && one !== own && isReleasing(one));
-  if (own.kind === 'adjustment' && !releases) return undefined;
+  // During a volume swap, an adjustment is stored at once but starts nothing.
+  const isStoredAtOnce = own.kind === 'adjustment' && !releases;
   const goesFirst = (one: OpenRequest): boolean =>
-    isExclusive(one) || (own.kind === 'data' && isDeploying(one));
+    one.kind === 'removal' ||
+    (one.kind === 'data' && !isStoredAtOnce) ||
+    (own.kind === 'data' && isDeploying(one));
   return release ?? earlierThan(all, own).find(goesFirst);
 }
 

@@ -155,7 +155,7 @@ const finishAsReturned = finishAs(({ event }: { event: { output: Outcome } }) =>
 /** What a request does after `queued` or `publishing`. */
 export type NextStep = 'release' | 'publish' | 'draft' | 'end';
 
-interface Step {
+export interface Step {
   readonly request: string | undefined;
 }
 

@@ -5,8 +5,12 @@ import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { isDigest, isName } from '../../machines/kernel/ids.ts';
 import { widenedField, type WrittenGate } from '../../machines/workload/gate.schema.ts';
-import type { Origin, Plan } from '../../machines/workload/plan.ts';
-import { dataNameOf, shortNameOf } from '../../machines/workload/related-apps.ts';
+import type { Configuration, Origin, Plan } from '../../machines/workload/plan.ts';
+import {
+  dataNameOf,
+  shortNameOf,
+  withParentChanges,
+} from '../../machines/workload/related-apps.ts';
 import { carrierOf, hasChange } from '../../machines/workload/unfinished.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
@@ -238,10 +242,15 @@ export async function rollOut(
     let isVolumeNew = false;
     try {
       signal?.throwIfAborted();
+      await refuseOvertaken(rollout, app);
       isVolumeNew = await createsVolume(rollout, request).catch(() => false);
       const restart = secrets && (await control.configure({ app, secrets, origin: origin() }));
       if (restart) await waitForSuccess(rollout, restart, signal);
-      const plan = await control.run({ ...request, origin: origin() });
+      const plan = await control.run({
+        ...request,
+        ...(await keptVariables(rollout, request)),
+        origin: origin(),
+      });
       published.push({ plan, variables: request.variables ?? {}, gate: request.gate });
       await waitForSuccess(rollout, plan, signal);
       isVolumeNew = false;
@@ -279,10 +288,10 @@ export async function rollOut(
         );
       if (!isKnown && /CONTROL_(?!INVALID)|UNAVAILABLE/.test(asCoded(cause).code))
         left.push(`The mesh did not respond: see \`mesh status ${app}\`.`);
-      if (isOvertaken(cause) && left.length === 0)
+      if (isOvertaken(cause))
         throw deployError(
           'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
-          `A newer command for ${app} has replaced this one. All other apps are in their previous state.`,
+          `A newer command for ${app} has replaced this one. ${left.join(' ') || 'All other apps are in their previous state.'}`,
           { hint: asCoded(cause).hint, details: { app, left }, cause },
         );
       throw deployError(
@@ -292,6 +301,33 @@ export async function rollOut(
       );
     }
   }
+}
+
+/** Without its request, only the app's plan shows that a newer command has decided its version. */
+async function refuseOvertaken({ control, request, before }: Rollout, app: string): Promise<void> {
+  if (request === undefined || request.mark().request !== undefined) return;
+  const [then, now] = [
+    before.plans.get(app),
+    (await control.apps()).find((one) => one.app === app),
+  ];
+  if (now?.plan.digest !== then?.digest || now?.plan.intent !== then?.intent)
+    throw changedByOthers();
+}
+
+const changedByOthers = (): Error =>
+  deployError('MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN', 'Someone else changed the app in the meantime.');
+
+/** The project's variables, with the changes that others have made while earlier apps were deployed. */
+async function keptVariables(
+  { control, request, before }: Rollout,
+  { app, variables }: Step['request'],
+) {
+  if (request === undefined || variables === undefined) return {};
+  const { env, secrets } = await control.settings(app);
+  const of = (values: Configuration['env']): Configuration => ({ env: values, secrets: {} });
+  const then = settingsIn(before, app).env;
+  const kept = Object.entries(withParentChanges(of(variables), of(then), of(env)).env);
+  return { variables: Object.fromEntries(kept.filter(([name]) => !secrets.includes(name))) };
 }
 
 async function createsVolume({ control, before }: Rollout, { app, digest }: Step['request']) {
@@ -391,10 +427,7 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
     (one) => one.generation === generation || one.max > 0 || one.origin?.by !== undefined,
   );
   if (request?.mark().request === undefined && newest?.generation !== generation)
-    throw deployError(
-      'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
-      'Someone else changed the app in the meantime.',
-    );
+    throw changedByOthers();
   const { outcome } = carrierOf(deployments, generation) ?? {};
   // A cancelled deployment has left nothing behind.
   if (outcome === 'superseded' || outcome === 'stopped') return;
@@ -407,6 +440,12 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
   }
   // The mesh has already rolled back to the previous version.
   if (outcome === 'reverted' && then.intent === 'run') return;
+  if (
+    outcome === 'failed' &&
+    then.intent === 'stop' &&
+    deployments.some((one) => one.outcome === 'succeeded')
+  )
+    return;
   const { digest, strategy, hosts = [] } = then;
   const isScaled = deployments.some(
     (one) => one.generation > generation && one.origin?.by && hasChange(one, 'scale'),

@@ -44,6 +44,13 @@ export interface Condition {
   readonly staysStopped?: boolean;
 }
 
+export interface StopOptions {
+  /** The request that the stop is a step of. It overtakes only the earlier ones. */
+  readonly stepOf?: string | undefined;
+  /** Keeps an unfinished version for the next start. Default: false. */
+  readonly keepsVersion?: boolean;
+}
+
 /** Why a conditional write has changed nothing. */
 export type NotAdmitted = Exclude<Admission, 'admitted'>;
 
@@ -91,10 +98,9 @@ export interface Fabric {
   /**
    * Publishes a generation with no instances, marks any pending deployment `stopped`, and records
    * `origin` in the history. An unfinished version is cancelled, and adjustments are kept. It
-   * overtakes all open requests, or those before the one that it is a `stepOf`. Idempotent: a
-   * stopped app keeps its generation. Rejects with MESH_ERR_FABRIC_UNKNOWN_APP.
+   * overtakes the open requests. Idempotent: a stopped app keeps its generation. Rejects with MESH_ERR_FABRIC_UNKNOWN_APP.
    */
-  stopApp(app: string, origin?: Origin, stepOf?: string): Promise<Plan>;
+  stopApp(app: string, origin?: Origin, options?: StopOptions): Promise<Plan>;
   /**
    * Deletes the app's plan, budget and history. Idempotent. Rejects with
    * MESH_ERR_FABRIC_APP_RUNNING while instances are recorded. With `keepsSettings` (default:

@@ -21,7 +21,7 @@ import type {
   PlanRequest,
 } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
-import { manifestFor } from '../../../machines/workload/related-apps.ts';
+import { manifestFor, withParentChanges } from '../../../machines/workload/related-apps.ts';
 import { claimOf, isDeploying, type OpenRequest } from '../../../machines/workload/requests.ts';
 import {
   carrierOf,
@@ -298,10 +298,8 @@ async function ifChanged({ fabric }: MeshParts, app: string, configuration: Conf
 async function configurationOf(
   mesh: MeshParts,
   { app, env, variables }: RunRequest,
-  settled: Settled | null,
+  { once: _dropped, ...stored }: Configuration,
 ): Promise<Pick<PlanRequest, 'configuration'>> {
-  const { once: _dropped, ...stored } =
-    settled?.configuration ?? (await mesh.fabric.configuration(app)) ?? NO_SETTINGS;
   const configuration = { ...stored, env: { ...(variables ?? stored.env) } };
   return env
     ? { configuration: { ...configuration, once: env } }
@@ -386,6 +384,30 @@ const noCoordinator = (app: string, digest: string): Error =>
     { details: { app, digest } },
   );
 
+/** The state that a `run` is drafted from. */
+interface Start {
+  readonly plan: Plan | null;
+  /** Set if the run replaces an unfinished version. */
+  readonly settled: Settled | null;
+  readonly configuration: Configuration;
+}
+
+const baseDigest = ({ plan, settled }: Start) => (settled ? settled.base : plan)?.digest;
+
+/** Adjustments since the first draft are newer than the request, so they override its values. */
+function withAdjustments(request: RunRequest, first: Start, now: Start): RunRequest {
+  const [then, range] = [first.settled ?? first.plan, now.settled ?? now.plan];
+  if (baseDigest(first) !== baseDigest(now)) return request;
+  const isScaled = then && range && (then.min !== range.min || then.max !== range.max);
+  const own = { env: request.variables ?? {}, secrets: {} };
+  const { env } = withParentChanges(own, first.configuration, now.configuration);
+  return {
+    ...request,
+    ...(isScaled && { min: range.min, max: range.max }),
+    ...(request.variables && { variables: env }),
+  };
+}
+
 /** What the last draft of a `run` has found. */
 interface Found {
   readonly manifest: SporeManifest;
@@ -405,6 +427,7 @@ async function runApp(mesh: MeshParts, request: RunRequest, signal?: AbortSignal
 
   let found: Found | undefined;
   const sender = { app, kind: 'deployment', origin, isPatient: true, signal } as const;
+  let first: Start | undefined;
   const published = await publish(mesh, sender, async () => {
     const target = await resolvePackage(mesh, request, digest);
     await assertDeployable(mesh, request, target);
@@ -414,7 +437,10 @@ async function runApp(mesh: MeshParts, request: RunRequest, signal?: AbortSignal
     // Only `mesh apply` replaces the variables, and it deploys the jobs itself.
     const outdated = request.variables ? [] : await outdatedJobWarnings(mesh, request, manifest);
     found = { manifest, twin, outdated };
-    return draftPlan(mesh, request, target, last);
+    const settled = last?.digest === target.digest ? null : await mesh.fabric.settled(app);
+    const configuration = settled?.configuration ?? (await mesh.fabric.configuration(app));
+    const start = { settled, plan: last, configuration: configuration ?? NO_SETTINGS };
+    return draftPlan(mesh, withAdjustments(request, (first ??= start), start), target, start);
   });
 
   const { manifest, twin, outdated } = found as Found;
@@ -476,10 +502,9 @@ async function draftPlan(
   mesh: MeshParts,
   request: RunRequest,
   { digest, manifest }: ResolvedPackage,
-  plan: Plan | null,
+  { plan, settled, configuration }: Start,
 ): Promise<Drafted> {
   const { app, origin } = request;
-  const settled = plan?.digest === digest ? null : await mesh.fabric.settled(app);
   const [last, hosts] = [settled ?? plan, request.hosts ?? settled?.hosts];
   const { app: _, ...lastBudget } = (await mesh.fabric.budget(app)) ?? { app, ...NO_LIMITS };
   const defaultStrategy = isSingleton(manifest) ? 'stop_first' : (last?.strategy ?? 'blue_green');
@@ -495,7 +520,7 @@ async function draftPlan(
     ...(request.restart === true && { restart: true }),
     ...(request.gate ? { gate: request.gate } : await restoredGate(mesh, app, settled)),
     ...(hosts && { hosts, ...(request.takesHosts === true && { takesHosts: true }) }),
-    ...(await configurationOf(mesh, request, settled)),
+    ...(await configurationOf(mesh, request, configuration)),
     ...(origin && { origin }),
   };
   return { request: draft, counts: request.processes, cancelsUnfinished: settled !== null };
@@ -652,7 +677,12 @@ async function stopApp({ fabric }: MeshParts, app: string, origin?: StepOrigin):
   const isOpen = ({ id, fate }: OpenRequest): boolean => id === request && fate !== 'cancelled';
   if (request !== undefined && !(await fabric.requests(app)).some(isOpen))
     throw overtakenError(app);
-  return fabric.stopApp(app, origin, request);
+  // The unfinished version is the request's own: `apply` puts a stopped app back this way.
+  return fabric.stopApp(
+    app,
+    origin,
+    request === undefined ? {} : { stepOf: request, keepsVersion: true },
+  );
 }
 
 /** Implements `MeshControl.openRequest`. */
@@ -693,7 +723,8 @@ async function cancelUnfinished(mesh: MeshParts, app: string, origin: StepOrigin
   const settled = await mesh.fabric.settled(app);
   if (settled === null || (await planOf(mesh, app)).ties?.partOf !== undefined) return;
   const { base } = settled;
-  if (base === undefined || base.outcome === 'stopped') await stopApp(mesh, app, origin);
+  if (base === undefined || base.outcome === 'stopped')
+    await mesh.fabric.stopApp(app, origin, { stepOf: origin.request });
   else
     await publish(mesh, { app, kind: 'rollback', origin }, () =>
       draftReturn(mesh, app, base, origin),
@@ -872,13 +903,15 @@ export async function removeApp(
     return { plan, home, processes };
   };
   // A removal that is refused cancels nothing.
-  await find();
-  await using request = await mesh.requests.open([app], 'removal', origin);
-  if ((await fabric.plan(app)) !== null) await fabric.stopApp(app, undefined, request.id);
+  const apps = [app, ...(await find()).processes];
+  await using request = await mesh.requests.open(apps, 'removal', origin);
+  if ((await fabric.plan(app)) !== null)
+    await fabric.stopApp(app, undefined, { stepOf: request.id });
   await request.awaitTurn(app);
 
   const { plan, home, processes } = await find();
-  await attemptAll(processes, (process) => removeApp(mesh, process));
+  const step: StepOrigin = { request: request.id };
+  await attemptAll(processes, (process) => removeApp(mesh, process, false, false, step));
   const deadline = clock.monotonicNow() + REMOVE_TIMEOUT_MS;
   while ((await instanceRows(mesh, { app, withJobs: true })).length > 0) {
     if (clock.monotonicNow() > deadline) throw stillRunning(app);

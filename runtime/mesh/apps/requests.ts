@@ -251,12 +251,20 @@ class CommandRun<Result> implements RequestSteps {
 
   check = (): Promise<void> =>
     this.#step(async () => {
-      const { app } = this.#command;
-      if (++this.#drafts > DRAFTS_MAX) throw busyError(app, 'keeps changing');
-      // Read first, so that any later change makes the draft stale.
-      const basis = await this.#mesh.fabric.basis(app);
-      this.#checked = await this.#command.check(this.#request.id);
-      this.#basis = this.#checked.isUnconditional ? undefined : basis;
+      const [{ fabric }, { app }] = [this.#mesh, this.#command];
+      while (++this.#drafts <= DRAFTS_MAX) {
+        // Read first, so that any later change makes the draft stale.
+        const basis = await fabric.basis(app);
+        try {
+          this.#checked = await this.#command.check(this.#request.id);
+          this.#basis = this.#checked.isUnconditional ? undefined : basis;
+          return;
+        } catch (error) {
+          // A refusal can be as stale as a draft.
+          if (basis === (await fabric.basis(app))) throw error;
+        }
+      }
+      throw busyError(app, 'keeps changing');
     });
 
   rescue = (): Promise<void> =>

@@ -12,6 +12,7 @@ import type {
   Condition,
   Fabric,
   NotAdmitted,
+  StopOptions,
   Unsubscribe,
 } from '../../../actors/workload/ports/fabric.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
@@ -214,11 +215,13 @@ class SqliteFabric implements Fabric {
     await (valid ? this.#decide(PLACING, close) : this.#decideLive([], close));
   };
 
-  stopApp: Fabric['stopApp'] = async (app, origin, stepOf) => {
+  stopApp: Fabric['stopApp'] = async (app, origin, options) => {
     const given = { app, ...(origin && { origin }) };
     const valid = checked('Stopping an app', schema.stopSchema, given);
     const nowMs = this.#clock.now();
-    return rows.asPlan(await this.#decide(PLACING, (db) => stopApp(db, valid, stepOf, nowMs)));
+    return rows.asPlan(
+      await this.#decide(PLACING, (db) => stopApp(db, { ...valid, ...options }, nowMs)),
+    );
   };
 
   removeApp: Fabric['removeApp'] = async (app, keepsSettings) => {
@@ -1038,36 +1041,36 @@ function endPending(
   return ended;
 }
 
-interface Stop {
+interface Stop extends StopOptions {
   readonly app: string;
   readonly origin?: Origin;
 }
 
 /** The command. Unlike `stop`, it overtakes the open requests of the app and its processes. */
-function stopApp(db: Database, given: Stop, stepOf: string | undefined, nowMs: number): PlanRow {
+function stopApp(db: Database, given: Stop, nowMs: number): PlanRow {
   const apps = [given.app, ...processRows(db, given.app).map(({ app }) => app)];
   const open = new Map(apps.map((app) => [app, requestsOf(db, app)]));
   const { claim } = open.get(given.app)?.findLast((one) => one.claim) ?? {};
   const first = claim && !rows.planRow(db, given.app) && firstPlan(db, given.app, claim, nowMs);
   const plan = first ? putStop(db, first, given.origin, nowMs) : stop(db, given, nowMs);
   for (const [app, all] of open) {
-    const by = all.find(({ id }) => id === stepOf);
+    const by = all.find(({ id }) => id === given.stepOf);
     putRequests(db, app, afterDecision(all, 'stop', by));
   }
   return plan;
 }
 
-function stop(db: Database, { app, origin }: Stop, nowMs: number): PlanRow {
+function stop(db: Database, given: Stop, nowMs: number): PlanRow {
+  const { app, origin, keepsVersion } = given;
   const last = rows.planRow(db, app);
   if (!last)
     throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `Cannot stop ${app}: it is not deployed.`);
   const together = deployedTogether(db, app);
   // Otherwise the app and its processes would restart with different versions.
   if (together.some(isPending)) reopen(db, together);
-  for (const one of processRows(db, app))
-    stop(db, { app: one.app, ...(origin && { origin }) }, nowMs);
+  for (const one of processRows(db, app)) stop(db, { ...given, app: one.app }, nowMs);
   if (last.intent === 'stop') return last;
-  const plan = withoutVersion(db, last);
+  const plan = keepsVersion ? last : withoutVersion(db, last);
   endPending(db, app, 'stopped', nowMs);
   return putStop(db, plan, origin, nowMs);
 }

@@ -103,8 +103,6 @@ export function admissionOf(
   if (id === undefined) return isStale ? 'stale' : 'admitted';
   if (own === undefined || own.fate === 'cancelled') return 'cancelled';
   if (releases && own.fate === 'stopped') return 'cancelled';
-  const isRemoving = requestsOf(db, parentOf(db, app)).some(({ kind }) => kind === 'removal');
-  if (own.kind === 'adjustment' && isRemoving) return 'cancelled';
   if (isStale) return 'stale';
   return blockerOf(all, own, releases) ? 'queued' : 'admitted';
 }
