@@ -34,7 +34,6 @@ function withVersion(state, { version, kind, once }, earlier = state.good) {
     kind,
     once,
     instances: state.instances ?? 1,
-    workers: hasWorker(state) ? state.workers : 1,
     good: [...earlier, { version, kind, once }],
   };
 }
@@ -86,7 +85,7 @@ const EFFECTS = {
 /** The states between the steps of a command that the client performs in several calls. */
 const STAGES = {
   apply: (state, call) => [withApi(state, call)],
-  rm: (state) => [stopped(state), { ...stopped(state), workers: 1 }],
+  rm: (state) => [stopped(state), { ...stopped(state), workers: 1, isWorkerRemoved: true }],
   'rm --data': (state) => [...STAGES.rm(state), removed(state)],
   'db add': (state) => [{ ...state, hasDatabase: true }],
   'data import': (state, call) => [stopped(state), stopped(EFFECTS[call.name](state, call))],
@@ -95,7 +94,7 @@ const STAGES = {
 /** The model does not follow whether an empty volume or the app of a worker exists. */
 const MAY_FIND_NOTHING = {
   'rm --data': (state) => !exists(state) && state.volume === undefined,
-  'scale worker': (state) => !hasWorker(state) || state.good.length === 0,
+  'scale worker': (state) => !hasWorker(state) || state.good.length === 0 || state.isWorkerRemoved,
 };
 
 export const overlaps = (a, b) => a !== b && a.beganMs <= b.endedMs && b.beganMs <= a.endedMs;
