@@ -1,5 +1,5 @@
 /** Plays the history of a seed, and reports the rules that it breaks and the situations that it reaches. */
-import { ACCEPTED } from './accepted.ts';
+import { whyAccepted } from './accepted.ts';
 import { isAdjustment, isDeployment, nameOf } from './commands.ts';
 import { historyOf } from './history.ts';
 import { isEarlier, overlaps } from './model.ts';
@@ -53,14 +53,11 @@ export async function checkSeed(seed: number, mode: string, products) {
   const found = Object.entries(RULES).flatMap(([rule, check]) =>
     Array.from(check(played), ([kind, details, call]) => ({ rule, kind, details, call })),
   );
-  const exemptionOf = (finding) =>
-    mode === 'mixed' &&
-    ACCEPTED.find(({ rules, applies }) => rules.includes(finding.rule) && applies(played, finding));
   return {
     description: describe(played),
     trace: played.trace,
     reached: new Set(situationsOf(played)),
-    broken: found.filter((one) => !exemptionOf(one)),
-    accepted: new Set(found.flatMap((one) => exemptionOf(one)?.reason ?? [])),
+    broken: found.filter((one) => !whyAccepted(played, one)),
+    accepted: new Set(found.flatMap((one) => whyAccepted(played, one) ?? [])),
   };
 }

@@ -5,6 +5,7 @@ import { CAUSE, KINDS } from './packages.ts';
 import { versionOf } from './programs.ts';
 
 const LOST_CONTACT = /CONTROL_(DISCONNECTED|UNREACHABLE)|MACHINE_SILENT/;
+const VOLUME_UNREACHABLE = /CAPACITY_EXCEEDED/;
 const FAILURE = /RELEASE|DEPLOYMENT_(REVERTED|FAILED)/;
 /** How long an app may be unavailable after its server is back. */
 const RESTART_MS = 5_000;
@@ -13,13 +14,15 @@ const isBad = ({ kind }) => KINDS[kind]?.isBad === true;
 const hasCode = ({ codes = [] }, pattern: RegExp) => codes.some((code) => pattern.test(code));
 const isDuring = (outage, fromMs: number, toMs: number) =>
   outage !== undefined && fromMs <= outage.toMs && outage.fromMs <= toMs;
+const meets = (outage, call) => isDuring(outage, call.beganMs, call.endedMs);
 const summaryOf = (call) => `${nameOf(call)}: ${call.error?.message ?? call.exitCode}`;
 
 /** What an operator concludes from the end of a command. */
 export function outcomeOf(call, outage): string {
   if (call.exitCode === 0) return 'succeeded';
   if (call.exitCode === undefined) return 'unknown';
-  if (isDuring(outage, call.beganMs, call.endedMs) && hasCode(call, LOST_CONTACT)) return 'unknown';
+  if (meets(outage, call) && hasCode(call, LOST_CONTACT)) return 'unknown';
+  if (hasCode(call, VOLUME_UNREACHABLE)) return 'failed';
   return { 3: 'refused', 6: 'replaced' }[call.exitCode] ?? 'failed';
 }
 
@@ -113,9 +116,8 @@ function* failuresAreRecorded({ calls, entries, incidents, releases }) {
     if (isBad(call) && release?.result !== 'interrupted' && !call.printed.includes(CAUSE))
       yield lacks('cause');
 
-    // `rm` deletes the history, and so does a first `apply` that undoes itself.
-    const isRemoved = entries.length === 0 && call.name === 'apply';
-    if (isRemoved || calls.some(isRemoval)) continue;
+    // `rm` deletes the history.
+    if (calls.some(isRemoval)) continue;
     const others = calls.filter((other) => other !== call && other.number !== 9);
     // A newer decision cancels a deployment whose server is gone, and then it has not failed.
     if (isInterrupted && others.some((other) => isDecision(other) && isEarlier(call, other)))
@@ -141,8 +143,8 @@ function mayFail(call, { calls, releases, outage }): boolean {
   const release = releases.find(({ version }) => version === call.number);
   if (isBad(call) || release?.result === 'interrupted') return true;
   // A reboot ends the new instances before their stable time.
-  if (outage?.isReboot && isDuring(outage, call.beganMs, call.endedMs) && hasCode(call, FAILURE))
-    return true;
+  if (meets(outage, call) && outage.isReboot && hasCode(call, FAILURE)) return true;
+  if (meets(outage, call) && hasCode(call, VOLUME_UNREACHABLE)) return true;
   // These take turns by means of their own.
   if (/git push|db add/.test(call.name) && others.some(({ name }) => name === call.name))
     return true;
