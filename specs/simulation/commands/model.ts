@@ -84,7 +84,7 @@ const EFFECTS = {
 
 /** The states between the steps of a command that the client performs in several calls. */
 const STAGES = {
-  apply: (state, call) => [withApi(state, call)],
+  apply: (state, call, bare) => [withApi(state, call), bare && withApi(bare, call)],
   rm: (state) => [stopped(state), { ...stopped(state), workers: 1, isWorkerRemoved: true }],
   'rm --data': (state) => [...STAGES.rm(state), removed(state)],
   'db add': (state) => [{ ...state, hasDatabase: true }],
@@ -126,11 +126,11 @@ function afterSuccess(state, call, calls) {
 function statesAfter(state, call, calls) {
   const { name, kind, outcome } = call;
   const next = EFFECTS[name](state, call);
-  const stages = STAGES[name]?.(state, call) ?? [];
   // A first deployment that does not succeed may leave a stopped app. If it has failed, the app may also have its settings.
   const isFirst = kind !== undefined && state.good.length === 0;
   const unproven = { intent: 'stop', version: call.number, kind, good: [] };
   const bare = isFirst && { ...state, ...unproven, instances: state.instances ?? 1 };
+  const stages = STAGES[name]?.(state, call, bare) ?? [];
   const failed = [state, bare, isFirst && { ...next, ...unproven, api: state.api }];
 
   if (outcome === 'succeeded') return afterSuccess(state, call, calls);
