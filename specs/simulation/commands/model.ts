@@ -2,7 +2,7 @@
  * What the commands mean when they run one at a time. It shares no code with the mesh. A history is right if this model, given
  * the commands in a permitted order and with their exit codes, ends in the state that the mesh has stored.
  */
-import { hostOf, isAdjustment, isDecision, isDeployment, isRemoval } from './commands.ts';
+import { hostOf, isAdjustment, isDecision, isDeployment, isRemoval, stopsApp } from './commands.ts';
 import { KINDS } from './packages.ts';
 
 /** `good` lists the versions that a rollback can return to, with the current one last. */
@@ -118,7 +118,11 @@ function afterSuccess(state, call, calls) {
   if (call.name !== 'rollback') return next ? [next] : [state, isRemoval(call) && removed(state)];
 
   const previous = calls.findLast((other) => !isAdjustment(other) && isEarlier(other, call));
-  const onlyCancels = previous.outcome === 'replaced' && unfinished.includes(previous);
+  // Of two rollbacks at once, the second may also take the place of the first.
+  const onlyCancels =
+    previous.name !== 'rollback' &&
+    previous.outcome === 'replaced' &&
+    unfinished.includes(previous);
   return onlyCancels ? [state] : [state, next];
 }
 
@@ -142,13 +146,16 @@ function statesAfter(state, call, calls) {
   return isAdjustment(call) ? [state, next] : [state, ...stages];
 }
 
-/** Commands take effect in the order of their requests, except that an adjustment may overtake one that deploys nothing. */
+/**
+ * Commands take effect in the order of their requests, except that an adjustment may overtake one that deploys nothing, and
+ * may be overtaken by one that stops nothing.
+ */
 function mustPrecede(a, b): boolean {
   if (!isEarlier(a, b)) return false;
   if (!overlaps(a, b) && a.outcome !== 'unknown') return true;
   if (a.outcome === 'refused' || b.outcome === 'refused') return false;
   if (isRemoval(a) && b.name === 'stop') return false;
-  return isDeployment(a) || !isAdjustment(b);
+  return isAdjustment(a) ? stopsApp(b) : isDeployment(a) || !isAdjustment(b);
 }
 
 function* endsOf(state, left, calls, precedes) {

@@ -99,10 +99,11 @@ function* wholeApp({ calls, ends: [{ stored, running }] }) {
     yield ['the worker runs another version', `${workers.join()} beside ${stored.version}`];
 }
 
-function* failuresAreRecorded({ calls, entries, incidents, releases }) {
+function* failuresAreRecorded({ calls, entries, incidents, releases, outage }) {
   for (const call of calls) {
     if (hasCode(call, /INTERNAL|DEFECT/)) yield ['an internal error', summaryOf(call)];
-    if (call.kind === undefined) continue;
+    // An `apply` that fails at its first app never gets to this one.
+    if (call.kind === undefined || call.error?.details?.app === 'api') continue;
 
     const release = releases.find(({ version }) => version === call.number);
     const isInterrupted = call.outcome === 'unknown' && release?.result === 'interrupted';
@@ -113,8 +114,9 @@ function* failuresAreRecorded({ calls, entries, incidents, releases }) {
       nameOf(call),
       call,
     ];
-    if (isBad(call) && release?.result !== 'interrupted' && !call.printed.includes(CAUSE))
-      yield lacks('cause');
+    const isCutShort =
+      release?.result === 'interrupted' || (meets(outage, call) && outage.isReboot);
+    if (isBad(call) && !isCutShort && !call.printed.includes(CAUSE)) yield lacks('cause');
 
     // `rm` deletes the history.
     if (calls.some(isRemoval)) continue;
