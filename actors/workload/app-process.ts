@@ -331,7 +331,7 @@ export async function runOneOff(
 ): Promise<ProcessExit> {
   try {
     const spec = await specOfOneOff(ports, one, recordOf(ports, one, instance), signal);
-    const process = await ports.processes.spawn(spec, signal);
+    const process = await ports.processes.spawn({ ...spec, logsDirectly: true }, signal);
     onSpawn?.(process.pid);
     const unlimit = ports.logs.limit(one.app, instance, (error) =>
       ports.warn(`rotating the log of ${instance}`, error),

@@ -19,6 +19,8 @@ export interface Difference {
   readonly isRestart: boolean;
   /** Set if the plan asks again for a version whose deployment is unfinished. */
   readonly repeats?: Change | undefined;
+  /** True for `run` and `apply`, as opposed to an adjustment. */
+  readonly isDeployment?: boolean | undefined;
   /** Set only for a rollback. `settings` is the configuration of the target generation. */
   readonly rollback: { readonly generation: number; readonly settings?: Configuration } | undefined;
 }
@@ -49,7 +51,10 @@ export function changesOf(difference: Difference): Change[] {
   if (hosts !== null && serializeHosts(hosts) !== serializeHosts(last?.hosts ?? []))
     changes.push({ kind: 'hosts', hosts });
   if (isRestart) changes.push({ kind: 'restart' });
-  return changes;
+  const [first] = changes;
+  const isMarked =
+    difference.isDeployment && first && !['version', 'rollback'].includes(first.kind);
+  return isMarked ? changes.with(0, { ...first, isDeployment: true }) : changes;
 }
 
 const serializeHosts = (hosts: readonly HostClaim[]): string =>

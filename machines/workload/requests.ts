@@ -41,6 +41,8 @@ export interface OpenRequest {
   readonly isQueued?: boolean;
   /** Set from the start of its release command until the request is closed. */
   readonly claim?: ReleaseClaim;
+  /** The package whose release command has succeeded for a deployment that this request has overlapped. */
+  readonly released?: string;
   /** A failure that is not in the history yet. */
   readonly failure?: Reason;
 }
@@ -95,9 +97,10 @@ export function withRequest(
   request: OpenRequest,
 ): readonly OpenRequest[] | undefined {
   const at = all.findIndex(({ id }) => id === request.stepOf);
-  const { fate } = all[at] ?? {};
+  const { fate, released } = all[at] ?? {};
   if (request.stepOf !== undefined && (at === -1 || fate === 'cancelled')) return undefined;
-  const own = fate ? overtaken(request, 'stop') : request;
+  const inheriting = { ...(released && { released }), ...request };
+  const own = fate ? overtaken(inheriting, 'stop') : inheriting;
   const added = at === -1 ? [...all, own] : all.toSpliced(at + 1, 0, own);
   const decision = DECIDED_AT_OPENING[own.kind];
   return decision ? afterDecision(added, decision, own) : added;

@@ -15,14 +15,26 @@ type Entry = Pick<
 export const hasChange = (entry: Pick<Entry, 'changes'>, ...kinds: Change['kind'][]): boolean =>
   entry.changes?.some(({ kind }) => kinds.includes(kind)) ?? false;
 
-export const setsVersion = (entry: Entry): boolean => hasChange(entry, 'version', 'rollback');
+/** Whether an entry belongs to a decision about the version, as opposed to an adjustment. */
+export const setsVersion = (entry: Entry): boolean =>
+  hasChange(entry, 'version', 'rollback') || entry.changes?.[0]?.isDeployment === true;
+
+/** The names of the values that an entry changes. No variable has a space in its name. */
+const valuesOf = (entry: Entry | undefined): string[] =>
+  (entry?.changes ?? []).flatMap((change) =>
+    'set' in change
+      ? [...change.set, ...change.removed]
+      : change.kind === 'scale'
+        ? ['instance range']
+        : [],
+  );
 
 const isSupersededBy = (entry: Entry | undefined, next: Entry | undefined): boolean =>
   entry?.outcome === 'superseded' && next?.generation === entry.generation + 1;
 
 /**
  * The entry whose outcome decides that of a generation. A superseded change lives on in its
- * successor, unless its version was replaced.
+ * successor, unless its version or all its values were replaced.
  */
 export function carrierOf<One extends Entry>(
   history: readonly One[],
@@ -30,9 +42,18 @@ export function carrierOf<One extends Entry>(
 ): One | undefined {
   let at = history.findIndex((one) => one.generation === generation);
   const own = history[at];
-  const livesOn = (next?: Entry): boolean =>
-    own !== undefined && (!setsVersion(own) || next?.digest === own.digest);
-  while (isSupersededBy(history[at], history[at - 1]) && livesOn(history[at - 1])) at--;
+  if (own === undefined) return undefined;
+  let values = valuesOf(own);
+  const livesOn = (next: Entry): boolean => {
+    if (setsVersion(own))
+      return (
+        next.digest === own.digest && (hasChange(own, 'rollback') || !hasChange(next, 'rollback'))
+      );
+    if (values.length === 0) return true;
+    values = values.filter((name) => !valuesOf(next).includes(name));
+    return values.length > 0;
+  };
+  while (isSupersededBy(history[at], history[at - 1]) && livesOn(history[at - 1] as One)) at--;
   return history[at];
 }
 
@@ -40,7 +61,7 @@ export function carrierOf<One extends Entry>(
 export const isKeptByStop = (entry: Entry, stopped: Pick<Entry, 'digest'>): boolean =>
   hasChange(entry, 'rollback')
     ? entry.digest === stopped.digest
-    : hasChange(entry, 'variables', 'secrets', 'scale') && !hasChange(entry, 'version', 'hosts');
+    : hasChange(entry, 'variables', 'secrets', 'scale') && !setsVersion(entry);
 
 /** The entry that stopped the app, unless a deployment has since left it running. */
 export function stopInEffect<One extends Entry>(history: readonly One[]): One | undefined {

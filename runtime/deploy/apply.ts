@@ -288,7 +288,7 @@ export async function rollOut(
         );
       if (!isKnown && /CONTROL_(?!INVALID)|UNAVAILABLE/.test(asCoded(cause).code))
         left.push(`The mesh did not respond: see \`mesh status ${app}\`.`);
-      if (isOvertaken(cause))
+      if (isOvertaken(cause) && !isInterrupted)
         throw deployError(
           'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
           `A newer command for ${app} has replaced this one. ${left.join(' ') || 'All other apps are in their previous state.'}`,

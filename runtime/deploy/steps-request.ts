@@ -13,7 +13,7 @@ export interface Steps extends AsyncDisposable {
 export const isOvertaken = (error: unknown): boolean =>
   codeOf(error) === 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN';
 
-/** Resolves when the first step may begin. It also resolves if `signal` aborts before that. */
+/** Resolves when the first step may begin. Aborting `signal` ends the request, and with it a step that is queued. */
 export async function openSteps(
   control: MeshControl,
   request: StepsRequest,
@@ -22,6 +22,7 @@ export async function openSteps(
   const closed = new AbortController();
   const opened = Promise.withResolvers<void>();
   let [id, isCancelled]: [string?, boolean?] = [];
+  let isOver = false;
   const hold = async (): Promise<void> => {
     try {
       for await ({ id, isCancelled = false } of control.openRequest(request, closed.signal))
@@ -30,16 +31,17 @@ export async function openSteps(
       if (!closed.signal.aborted && codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE')
         opened.reject(error);
     } finally {
-      if (!isCancelled) id = undefined;
+      signal?.removeEventListener('abort', abort);
+      isOver = true;
       opened.resolve();
     }
   };
   const abort = (): void => closed.abort();
   signal?.addEventListener('abort', abort);
   const ended = hold();
-  await opened.promise.finally(() => signal?.removeEventListener('abort', abort));
+  await opened.promise;
   return {
-    mark: () => (id === undefined ? {} : { request: id }),
+    mark: () => (id && (isCancelled || !(isOver || closed.signal.aborted)) ? { request: id } : {}),
     [Symbol.asyncDispose]: () => (abort(), ended),
   };
 }

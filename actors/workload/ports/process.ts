@@ -33,6 +33,11 @@ export interface ProcessSpec {
   readonly confinement?: Confinement;
   /** The process inherits the caller's terminal and streams. Default: false. */
   readonly isAttached?: boolean;
+  /**
+   * The process writes to its log itself instead of through a pipe. It then fails on a full disk, but
+   * loses nothing if it exits right after a large write. Default: false.
+   */
+  readonly logsDirectly?: boolean;
   /** Gives the process its own network namespace. If absent, it uses the host network. */
   readonly network?: {
     /** The ports that the process needs to bind itself; empty if unknown. */

@@ -51,7 +51,7 @@ import type {
   StepsRequest,
 } from '../control/mesh-control.ts';
 import { QUEUE_TIMEOUT_MS } from '../control/operations.ts';
-import { refuseWithoutData } from '../data/data-guards.ts';
+import { manifestOf, refuseWithoutData } from '../data/data-guards.ts';
 import { journalWarnings, rescueDatabases } from '../data/rescue.ts';
 import { serverForVolume } from '../servers/drained.ts';
 import { refuseFullDisks } from '../server-api/server-views.ts';
@@ -168,7 +168,7 @@ function publish(
       const drafted = await draft(id);
       // The caller of `publish` gets the error.
       mesh.packages.whileStarting(drafted.request.digest, () => published).catch(() => undefined);
-      return check(mesh, sender, drafted, release);
+      return check(mesh, { ...sender, id }, drafted, release);
     },
   });
   return published;
@@ -181,7 +181,7 @@ interface Release {
 
 async function check(
   mesh: MeshParts,
-  { kind }: Sender,
+  sender: Sender & { readonly id: string },
   { request, counts, cancelsUnfinished, staysStopped = false }: Drafted,
   released: Release,
 ): Promise<Checked<Plan>> {
@@ -221,7 +221,7 @@ async function check(
       nutrients: { cpuMilli, memoryMb },
     };
 
-    const command = !isCarrying && (await needsRelease(mesh, kind, request)) && manifest.release;
+    const command = !isCarrying && (await needsRelease(mesh, sender, request)) && manifest.release;
     const run = async (words: readonly string[]): Promise<void> => {
       using access = watchAccess(mesh.clock, authorized);
       released.output = await release(mesh, next, words, settings, access.signal);
@@ -253,7 +253,13 @@ async function check(
  * A deployment repeats the release command of a version whose rollout has failed. An adjustment
  * never repeats one that has succeeded.
  */
-async function needsRelease({ fabric }: MeshParts, kind: Sender['kind'], { app, digest }: Draft) {
+async function needsRelease(
+  { fabric }: MeshParts,
+  { id, kind }: Sender & { readonly id: string },
+  { app, digest }: Draft,
+): Promise<boolean> {
+  if ((await fabric.requests(app)).some((one) => one.id === id && one.released === digest))
+    return false;
   const history = await fabric.history(app);
   const isCurrent = ({ outcome }: Deployment) => outcome === 'succeeded' || outcome === 'pending';
   return !wasReleased(kind === 'adjustment' ? history : history.filter(isCurrent), digest);
@@ -466,9 +472,17 @@ async function resolvePackage(
   const packed = await mesh.repo.manifest(digest);
   const manifest = manifestFor(app, packed, await tiesFor(mesh, { app, digest }, packed));
 
-  if (manifest.name !== app && request.anyName !== true && parentDigest === undefined)
+  const isNamed = manifest.name === app || request.anyName === true || parentDigest !== undefined;
+  if (!isNamed && !(await runsPackagesNamed(mesh, app, manifest.name)))
     throw nameMismatch(app, digest, manifest.name);
   return { digest, manifest };
+}
+
+/** Whether a project file has already given the app a package of that name, as in a staging copy. */
+async function runsPackagesNamed(mesh: MeshParts, app: string, name: string): Promise<boolean> {
+  const [[newest], plan] = [await mesh.fabric.history(app), await mesh.fabric.plan(app)];
+  if (plan === null || newest?.origin?.project === undefined) return false;
+  return (await manifestOf(mesh, plan.digest))?.name === name;
 }
 
 async function assertDeployable(
@@ -890,6 +904,7 @@ export async function removeApp(
   withData = false,
   keepsSettings = false,
   origin?: Origin,
+  signal?: AbortSignal,
 ): Promise<void> {
   const { fabric, clock, ports, paths, servers } = mesh;
   const isDeployed = (await fabric.requests(app)).some(isDeploying);
@@ -907,7 +922,7 @@ export async function removeApp(
   await using request = await mesh.requests.open(apps, 'removal', origin);
   if ((await fabric.plan(app)) !== null)
     await fabric.stopApp(app, undefined, { stepOf: request.id });
-  await request.awaitTurn(app);
+  await request.awaitTurn(app, { signal });
 
   const { plan, home, processes } = await find();
   const step: StepOrigin = { request: request.id };

@@ -94,6 +94,11 @@ const BUSY_WITH: Readonly<Record<RequestKind, string>> = {
   removal: 'is being removed',
 };
 
+const CANCELLED: Reason = {
+  code: 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
+  message: 'The release command succeeded, but a newer command had cancelled the deployment.',
+};
+
 const INTERRUPTED: Reason = {
   code: 'MESH_ERR_FABRIC_RELEASE',
   message: 'The release command was interrupted, because its server stopped or was lost.',
@@ -127,14 +132,16 @@ export class Requests implements RequestPort {
       this.#open.delete(id);
       throw error;
     }
+    // `sweep` records what has become of a deployment's release command.
+    const isOver = (one: OpenRequest): boolean =>
+      one.id === id && !one.failure && (kind === 'adjustment' || !one.claim);
     return {
       id,
       awaitTurn: (app, turn) => this.#awaitTurn(app, id, turn),
       [Symbol.asyncDispose]: async () => {
         try {
           for (const app of apps)
-            if ((await fabric.requests(app)).some((one) => one.id === id && !one.failure))
-              await fabric.closeRequest(app, id);
+            if ((await fabric.requests(app)).some(isOver)) await fabric.closeRequest(app, id);
         } catch {
           // `sweep` closes it once the fabric works again, and reports if it does not.
         } finally {
@@ -310,8 +317,8 @@ class CommandRun<Result> implements RequestSteps {
     // A user who has lost their access must not create an app.
     const isRefused =
       codeOf(this.#error) === 'MESH_ERR_ACCESS_REFUSED' && !(await fabric.plan(app));
-    const failure = isOvertaken || isRefused ? undefined : (this.#failure ?? INTERRUPTED);
-    await fabric.closeRequest(app, this.#request.id, failure);
+    const failure = isOvertaken ? CANCELLED : (this.#failure ?? INTERRUPTED);
+    await fabric.closeRequest(app, this.#request.id, isRefused ? undefined : failure);
     return isOvertaken ? 'superseded' : 'failed';
   };
 

@@ -26,6 +26,8 @@ const RECORD_MS_MAX = 7 * 24 * 60 * 60 * 1_000;
 const TIMEOUT_MS = 30_000;
 /** Long, because a release command may migrate a large database. */
 export const RELEASE_TIMEOUT_MS = 1_800_000;
+/** Starting an app runs its release command, unless that has succeeded before. */
+const START_TIMEOUT_MS = TIMEOUT_MS + RELEASE_TIMEOUT_MS;
 /** How long `run` and `remove` wait for the commands before them. */
 export const QUEUE_TIMEOUT_MS = RELEASE_TIMEOUT_MS + 60_000;
 /** The same for the other changes, which must fail before their callers give up. */
@@ -202,13 +204,14 @@ export const MESH_API: SocketApi<MeshControl> = {
       timeoutMs: TIMEOUT_MS,
       input: (z) => z.strictObject({ app: app(z), ...limits(z) }),
     },
-    restart: changeOfApp('/v1/apps/:app/restart'),
+    restart: { ...changeOfApp('/v1/apps/:app/restart'), timeoutMs: START_TIMEOUT_MS },
     stopApp: changeOfApp('/v1/apps/:app/stop'),
     remove: {
       method: 'DELETE',
       path: '/v1/apps/:app',
       takes: ['app', 'withData', 'keepsSettings', 'origin'],
       timeoutMs: QUEUE_TIMEOUT_MS + REMOVE_TIMEOUT_MS,
+      takesSignal: true,
       input: (z) =>
         z.strictObject({
           app: app(z),
@@ -328,7 +331,7 @@ export const MESH_API: SocketApi<MeshControl> = {
     scale: {
       method: 'POST',
       path: '/v1/apps/:app/scale',
-      timeoutMs: TIMEOUT_MS,
+      timeoutMs: START_TIMEOUT_MS,
       input: (z) =>
         z
           .strictObject({ app: app(z), min: count(z), max: count(z), origin: origin(z) })

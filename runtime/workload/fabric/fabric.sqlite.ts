@@ -669,28 +669,32 @@ function closeRequest(
   const all = requestsOf(db, app);
   const own = all.find((one) => one.id === id);
   if (own === undefined) return;
+  const { claim } = own;
   const failure = own.failure ?? given;
+  const others = all.filter((one) => one !== own);
   // The release command of a published plan fails that plan's deployment.
-  const isPublished = ({ digest }: ReleaseClaim): boolean =>
-    own.kind === 'adjustment' && wasReleased(rows.deploymentRows(db, app), digest);
-  if (own.claim && failure && !isPublished(own.claim)) {
-    // The newest entry must stay the pending one.
-    if (deployedTogether(db, app).some(isPending)) {
-      const failed = all.map((one) => (one === own ? { ...own, failure } : one));
-      if (own.failure === undefined) putRequests(db, app, failed);
-      return;
-    }
-    // A removed app must not return.
-    const last =
-      rows.planRow(db, app) ?? (own.fate ? undefined : firstPlan(db, app, own.claim, nowMs));
-    if (last) recordFailure(db, last, { ...own, claim: own.claim, failure }, nowMs);
+  const isPublished =
+    own.kind === 'adjustment' && claim && wasReleased(rows.deploymentRows(db, app), claim.digest);
+  if (claim === undefined || failure === undefined || isPublished)
+    return putRequests(db, app, others);
+
+  // The newest entry must stay the pending one.
+  const mustWait = deployedTogether(db, app).some(isPending);
+  const isCancelled = failure.code === OVERTAKEN;
+  if (mustWait && !isCancelled) {
+    const failed = all.map((one) => (one === own ? { ...own, failure } : one));
+    return own.failure ? undefined : putRequests(db, app, failed);
   }
-  putRequests(
-    db,
-    app,
-    all.filter((one) => one !== own),
-  );
+  // A removed app must not return.
+  const last = rows.planRow(db, app) ?? (own.fate ? undefined : firstPlan(db, app, claim, nowMs));
+  // A cancelled deployment gets an entry only if the history would otherwise not explain its migration.
+  const isReplaced = isCancelled && (mustWait || others.some(isDeploying));
+  if (last && !isReplaced) recordFailure(db, last, { ...own, claim, failure }, nowMs);
+  const released = (one: OpenRequest): OpenRequest => ({ ...one, released: claim.digest });
+  putRequests(db, app, isCancelled ? others.map(released) : others);
 }
+
+const OVERTAKEN = 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN';
 
 /** The stopped plan of an app whose first deployment ends during its release command. */
 function firstPlan(db: Database, app: string, claim: ReleaseClaim, nowMs: number): PlanRow {
@@ -715,7 +719,8 @@ function recordFailure(
   const details = { hosts: null, origin: originOf(db, tried, origin), changes };
   rows.putDeployment(db, {
     ...pendingFor(tried, details, sinceMs),
-    outcome: last.intent === 'run' ? 'reverted' : 'failed',
+    outcome:
+      failure.code === OVERTAKEN ? 'superseded' : last.intent === 'run' ? 'reverted' : 'failed',
     reason: failure,
     endedAtMs: nowMs,
   });
@@ -870,7 +875,11 @@ function publish(
     before,
     after: settings,
     isRestart: restarts || (isGateChanged && last?.digest === plan.digest),
-    repeats: settled && { kind: 'version', from: settled.base?.version ?? null },
+    repeats:
+      settled && settled.base?.digest !== plan.digest
+        ? { kind: 'version', from: settled.base?.version ?? null }
+        : undefined,
+    isDeployment,
     rollback: rollbackTo === undefined ? undefined : earlierSettings(db, plan.app, rollbackTo),
   });
   if (link) changes.push(link);

@@ -65,7 +65,10 @@ export function openRequest(db: Database, app: string, given: OpenRequest): bool
   const ofParent = requestsOf(db, parentOf(db, app)).find(({ id }) => id === stepOf);
   const isOfParent =
     ofParent?.fate === undefined && ofParent && !open.some(({ id }) => id === stepOf);
-  const all = withRequest(open, isOfParent ? alone : given);
+  // A project cancels the pending deployment, and may then ask for the same version.
+  const pending = given.kind === 'project' ? rows.pendingDeployment(db, app) : undefined;
+  const request = { ...(isOfParent ? alone : given), ...(pending && { released: pending.digest }) };
+  const all = withRequest(open, request);
   if (all === undefined) return false;
   if (all.length > REQUESTS_PER_APP_MAX)
     throw fabricError(
@@ -104,7 +107,10 @@ export function admissionOf(
   if (own === undefined || own.fate === 'cancelled') return 'cancelled';
   if (releases && own.fate === 'stopped') return 'cancelled';
   if (isStale) return 'stale';
-  return blockerOf(all, own, releases) ? 'queued' : 'admitted';
+  if (blockerOf(all, own, releases) === undefined) return 'admitted';
+  // A step stops waiting once its command has been interrupted.
+  const isOrphan = own.stepOf !== undefined && !all.some((one) => one.id === own.stepOf);
+  return isOrphan ? 'cancelled' : 'queued';
 }
 
 /** Like `admissionOf`, but stores the result. With `claim`, an admitted request may run its release command. */
@@ -119,6 +125,7 @@ export function admit(
 
   const stored = requestsOf(db, app);
   const own = stored.find(({ id }) => id === condition.id) as OpenRequest;
+  if (claim && own.released === claim.digest) return 'stale';
   // The release command of the same version is not repeated, so its request may go first.
   const isJoining = stored.some((one) => claim && one.claim?.digest === claim.digest);
   const decides = isDeploying(own) && claim !== undefined && !isJoining;

@@ -346,7 +346,7 @@ async function launchOnce(
   using opened = new DisposableStack();
   const [log, nothing] = openStreams(spec, opened, options.onNoLog);
   const isDiscarded = log === nothing || spec.logPath === '/dev/null';
-  const output = isDiscarded ? log : await relayTo(log, spec, opened, options);
+  const output = isDiscarded || spec.logsDirectly ? log : await relayTo(log, spec, opened, options);
   const child = start(spec, command, { output, nothing, masked: options.masked }, execa);
   opened.dispose();
   const { pid } = child.process;

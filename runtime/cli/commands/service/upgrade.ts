@@ -1,3 +1,5 @@
+import { pause } from '../../../../machines/kernel/clock.ts';
+import { systemClock } from '../../../system/clock.system.ts';
 import { hostname } from 'node:os';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
@@ -26,6 +28,7 @@ export const run: Run = async ({ home, out, options }) => {
   if (otherSteps.length > 0) out.note('The mesh cannot check these steps from docs/install.md:');
   for (const step of otherSteps) out.note(`- ${step}`);
   if (options['plan'] === true) return printOrder(out, before, await client.machines());
+  await awaitReleaseCommands(client, (text) => out.note(text));
   const [node = process.execPath, script = ''] = process.argv;
   const program = [node, script] as const;
   const { pid } = await client.upgrade({ program }).catch((cause: unknown) => {
@@ -86,4 +89,17 @@ async function nextInfo(info: () => Promise<MeshInfo>, before: MeshInfo): Promis
     await new Promise((resolve) => void setTimeout(resolve, POLL_MS));
   }
   throw cliError('MESH_ERR_CLI_UPGRADE', `No runtime responded within ${SERVING_MS / 1_000} s.`);
+}
+
+const RELEASE_POLL_MS = 500;
+
+/** An upgrade would interrupt a release command. Each of them has a timeout. */
+async function awaitReleaseCommands(client: Pick<MeshControl, 'ps'>, note: (text: string) => void) {
+  const running = async () => (await client.ps()).filter(({ kind }) => kind === 'release');
+  const first = await running();
+  for (const { app } of first) note(`Waiting for the release command of ${app} to finish.`);
+  for (let left = first; left.length > 0; await pause(systemClock, RELEASE_POLL_MS))
+    left = (await running()).filter(({ instance }) =>
+      first.some((one) => one.instance === instance),
+    );
 }
