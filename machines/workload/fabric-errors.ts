@@ -136,3 +136,15 @@ export const FABRIC_ERRORS = {
 } as const;
 
 export const fabricError = errorsOf(FABRIC_ERRORS);
+
+/** Clients of all releases know this code, because they also derive it from a deployment's outcome. */
+export const REQUEST_ERRORS = {
+  MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN: {
+    hint: 'See `mesh history APP` for the newer deployment.',
+    explain:
+      'A newer command for the same app (run, apply, rollback, stop or rm) replaced this ' +
+      'one before it was complete. Its change is not in effect.',
+  },
+} as const;
+
+export const requestError = errorsOf(REQUEST_ERRORS);

@@ -106,7 +106,7 @@ export function withRequest(
   return decision ? afterDecision(added, decision, own) : added;
 }
 
-export const isReleasing = ({ claim, failure }: OpenRequest): boolean =>
+const isReleasing = ({ claim, failure }: OpenRequest): boolean =>
   claim !== undefined && failure === undefined;
 
 export const isDeploying = ({ kind, fate }: OpenRequest): boolean =>

@@ -188,6 +188,10 @@ async function add(
 
     const password = secrets[preset.passwords[0]] ?? (await passwordOf(mesh, wanted));
     const url = preset.urlOf(encodeURIComponent(password), `{address:${name}}`);
+    // A restart of the mesh has ended the request, which would have noticed a removal.
+    const isThere = (all: typeof apps): boolean => all.some((one) => one.app === app);
+    if (!ofApp.mark().request && isThere(apps) && !isThere(await mesh.apps()))
+      throw deployError('MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN', `${app} was removed in the meantime.`);
     const restart = await mesh.configure({
       app,
       secrets: { [variable]: url },

@@ -1,4 +1,5 @@
 import { errorsOf } from '../../machines/kernel/coded-error.ts';
+import { REQUEST_ERRORS } from '../../machines/workload/fabric-errors.ts';
 import { COMMAND_ERRORS } from '../library/commands/errors.ts';
 
 /** Scripts get the same codes as the command line, which is why most of them have `CLI` in their name. */
@@ -24,12 +25,7 @@ export const DEPLOY_ERRORS = {
     explain:
       'The new instances did not start, and no previous version was running. The app is not running.',
   },
-  MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN: {
-    hint: 'See `mesh history APP` for the newer deployment.',
-    explain:
-      'A newer command for the same app (run, apply, rollback, stop or rm) replaced this ' +
-      'one before it was complete. Its change is not in effect.',
-  },
+  ...REQUEST_ERRORS,
   MESH_ERR_CLI_TIMED_OUT: {
     retryable: true,
     hint: 'Check `mesh status APP`, or wait longer with --timeout.',

@@ -716,10 +716,10 @@ async function* openRequest(
 
   // The caller must know this before it loses the connection, and the request with it.
   const isCancelled = ({ id, fate }: OpenRequest) => id === request.id && fate === 'cancelled';
-  for (let isTold = false; !signal.aborted; await pause(mesh.clock, QUEUE_POLL_MS, signal))
+  for (let isNotified = false; !signal.aborted; await pause(mesh.clock, QUEUE_POLL_MS, signal))
     for (const app of apps)
-      if (!isTold && (await mesh.fabric.requests(app)).some(isCancelled)) {
-        isTold = true;
+      if (!isNotified && (await mesh.fabric.requests(app)).some(isCancelled)) {
+        isNotified = true;
         yield { id: request.id, isCancelled: true };
       }
 }

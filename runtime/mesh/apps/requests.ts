@@ -2,6 +2,7 @@
  * Carries out the requests that this server has accepted. A command runs as an actor of the
  * `rollout` machine, and its request in the fabric orders it among the commands of all servers.
  */
+import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import { ROLLOUTS } from '../../../actors/workload/paths.ts';
 import type { Condition, NotAdmitted } from '../../../actors/workload/ports/fabric.ts';
 import {
@@ -11,7 +12,7 @@ import {
 } from '../../../actors/workload/rollout.actor.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import { fabricError, requestError } from '../../../machines/workload/fabric-errors.ts';
 import type { Outcome, Reason } from '../../../machines/workload/plan.ts';
 import {
   blockerOf,
@@ -20,8 +21,9 @@ import {
   type WantedClaim,
 } from '../../../machines/workload/requests.ts';
 import type { NextStep } from '../../../machines/workload/rollout.machine.ts';
-import { deployError } from '../../deploy/errors.ts';
-import type { MeshParts } from '../compose.ts';
+import type { Tree } from '../../../supervisor/index.ts';
+import type { Servers } from '../servers/servers.ts';
+import type { DeferrableFiles } from './deferrable-files.ts';
 import type { StepOrigin } from '../control/mesh-control.ts';
 import {
   QUEUE_TIMEOUT_MS,
@@ -35,6 +37,14 @@ export const QUEUE_POLL_MS = 200;
 const DRAFTS_MAX = 300;
 /** A release command has been stopped by then, even on a server that is cut off. */
 const CLAIM_MS = RELEASE_TIMEOUT_MS + 60_000;
+
+interface Parts extends Pick<WorkloadPorts, 'fabric' | 'clock'> {
+  readonly ports: Pick<WorkloadPorts, 'random'>;
+  readonly tree: Tree;
+  readonly server: string;
+  readonly servers: Servers | undefined;
+  readonly files: DeferrableFiles;
+}
 
 /** A change to one app. It is drafted from the current state, and again if that has changed. */
 export interface Command<Result> {
@@ -76,7 +86,7 @@ export interface Opened extends AsyncDisposable {
 }
 
 export const overtakenError = (app: string): CodedError =>
-  deployError(
+  requestError(
     'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
     `A newer command for ${app} has replaced this one.`,
     {
@@ -105,12 +115,12 @@ const INTERRUPTED: Reason = {
 };
 
 export class Requests implements RequestPort {
-  readonly #mesh: () => MeshParts;
+  readonly #mesh: () => Parts;
   /** The requests that this process carries out. */
   readonly #open = new Set<string>();
   readonly #steps = new Map<string, RequestSteps>();
 
-  constructor(mesh: () => MeshParts) {
+  constructor(mesh: () => Parts) {
     this.#mesh = mesh;
   }
 
@@ -228,7 +238,7 @@ const interrupted = (app: string): Error =>
 class CommandRun<Result> implements RequestSteps {
   /** Set while the release command runs. It never rejects. */
   releasing: Promise<unknown> | undefined;
-  readonly #mesh: MeshParts;
+  readonly #mesh: Parts;
   readonly #command: Command<Result>;
   readonly #request: Opened;
   #drafts = 0;
@@ -243,7 +253,7 @@ class CommandRun<Result> implements RequestSteps {
   /** The error as the history gets it. */
   #failure: Reason | undefined;
 
-  constructor(mesh: MeshParts, command: Command<Result>, request: Opened) {
+  constructor(mesh: Parts, command: Command<Result>, request: Opened) {
     this.#mesh = mesh;
     this.#command = command;
     this.#request = request;

@@ -4,6 +4,7 @@ import { hostname } from 'node:os';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
+import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
 import type { MachineView } from '../../../mesh/servers/servers.ts';
 import { VERSION } from '../../../system/version.ts';
 import type { MeshInfo } from '../../../workload/mesh-status.ts';
