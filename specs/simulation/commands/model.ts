@@ -123,7 +123,8 @@ function afterSuccess(state, call, calls) {
     previous.name !== 'rollback' &&
     previous.outcome === 'replaced' &&
     unfinished.includes(previous);
-  return onlyCancels ? [state] : [state, next];
+  // A request that has not been published ends with its server, and then there is nothing to cancel.
+  return onlyCancels && !previous.hasLostServer ? [state] : [state, next];
 }
 
 /** The states that `call` may leave, given its outcome. */

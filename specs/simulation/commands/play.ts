@@ -66,6 +66,8 @@ class Player {
     const { leader } = world;
     world.note(`${leader.name} ${isReboot ? 'reboots' : 'is killed'}`);
     this.outage = { server: leader.name, isReboot, fromMs: clock.now(), toMs: Infinity };
+    for (const call of this.calls)
+      call.hasLostServer = call.server === leader.name && !isOver(call);
     const killed = leader.kill();
     if (isReboot) leader.programs.killAll();
     await finish(killed, 'The kill');

@@ -53,6 +53,8 @@ function* newestWins({ calls }) {
 
 function mayReplace(other, call): boolean {
   if (!overlaps(other, call) && other.outcome !== 'unknown') return false;
+  // It has given up waiting for an earlier removal or import.
+  if (hasCode(call, /APP_RUNNING/) && stopsApp(other) && isEarlier(other, call)) return true;
   if (!isAdjustment(call)) return isEarlier(call, other) && !isAdjustment(other);
   return stopsApp(other) || (other.name === call.name && /scale|secret/.test(call.name));
 }
