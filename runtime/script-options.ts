@@ -14,12 +14,13 @@ const TARGET = `folder address ${PROGRESS}`;
 const SPORE_FILE = `file home ${PROGRESS}`;
 const POST = 'id text ttlSeconds replyTo isKept';
 
-const ORIGIN = fields('by onBehalfOf commit subject isChanged project');
+const ORIGIN = fields('by onBehalfOf commit subject isChanged project shortNames request');
 const RUN = fields(
   'app min max strategy processes onlyData env variables restart anyName takesHosts',
   {
     budget: fields('maxInstances cpuMilli memoryMb'),
     hosts: fields('host path port'),
+    gate: { basicAuth: 'guard', allowFrom: 'guard' },
     origin: ORIGIN,
   },
 );
@@ -152,6 +153,8 @@ const MESH: Methods = {
   rollback: [ORIGIN, 3],
   restart: [ORIGIN, 1],
   stopApp: [ORIGIN, 1],
+  remove: [ORIGIN, 3],
+  openRequest: [fields('apps kind', { origin: ORIGIN })],
   moveData: [ORIGIN, 2],
   logs: [fields('app isAccess lines sinceMs isFollowing')],
   inspect: [fields('machines stately', inspect)],

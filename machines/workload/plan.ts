@@ -83,6 +83,8 @@ export interface Origin {
    * names of the project's services, including those that are not deployed yet.
    */
   readonly shortNames?: readonly string[];
+  /** Makes the change a step of a request from `openRequest`. It is not stored in the history. */
+  readonly request?: string;
 }
 
 /** Names of variables or of secrets, never their values. */

@@ -7,7 +7,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CommandLine } from '../../actors/workload/ports/process.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
-import type { StepOrigin } from '../mesh/control/mesh-control.ts';
+import type { Origin } from '../../machines/workload/plan.ts';
 import { execute } from '../system/execute.ts';
 import { homePaths } from '../system/home.ts';
 import { tryLock } from '../system/sqlite/file-lock.sqlite.ts';
@@ -162,7 +162,7 @@ async function add(
   await using ofApp = await openSteps(mesh, { apps: [app], kind: 'adjustment' }, context.signal);
   const kind = hasData ? 'adjustment' : 'project';
   await using ofDatabase = await openSteps(mesh, { apps: [name], kind }, context.signal);
-  const originFor = (steps: Steps): StepOrigin => ({ ...originToRecord(), ...steps.mark() });
+  const originFor = (steps: Steps): Origin => ({ ...originToRecord(), ...steps.mark() });
   const secrets = Object.fromEntries(
     (hasData ? [] : preset.passwords).map((secretName) => [
       secretName,
@@ -225,7 +225,7 @@ async function add(
 async function remove(
   mesh: DeployTarget,
   { name, preset, ...options }: Wanted,
-  origin: StepOrigin,
+  origin: Origin,
 ): Promise<void> {
   // A mesh of 0.5.0 accepts no origin for a removal.
   if ((await mesh.apps()).some(({ app }) => app === name))

@@ -9,10 +9,10 @@ import { attemptAll } from '../../machines/kernel/attempt-all.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { isName } from '../../machines/kernel/ids.ts';
 import { volumeFolder, volumesAmong } from '../../machines/workload/image.schema.ts';
-import type { Plan } from '../../machines/workload/plan.ts';
+import type { Origin, Plan } from '../../machines/workload/plan.ts';
 import { dataNameOf } from '../../machines/workload/related-apps.ts';
 import { connectControl } from '../mesh/control/client.ts';
-import type { MeshControl, StepOrigin } from '../mesh/control/mesh-control.ts';
+import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import type { ImportStep, SavedData } from '../mesh/data/data-control.ts';
 import { serverError } from '../mesh/servers/errors.ts';
 import { homeIdOf, ensureHome, homePaths } from '../system/home.ts';
@@ -210,7 +210,7 @@ export async function replaceAppData<Result>(
   let running: readonly string[] = [];
   let steps: Steps | undefined;
   await using stack = new AsyncDisposableStack();
-  const origin = (): StepOrigin | undefined => (steps?.mark().request ? steps.mark() : undefined);
+  const origin = (): Origin | undefined => (steps?.mark().request ? steps.mark() : undefined);
   /** Unpacking can take hours, so the apps are held, and their state is read, only now. */
   const stopAll = async (): Promise<void> => {
     if (steps === undefined) {
@@ -331,7 +331,7 @@ function appsToRestart(users: readonly Plan[]): readonly string[] {
 async function restartAll(
   control: MeshControl,
   apps: readonly string[],
-  origin?: StepOrigin,
+  origin?: Origin,
 ): Promise<readonly Plan[]> {
   const plans: Plan[] = [];
   await attemptAll(apps, async (app) => plans.push(await control.restart(app, origin)));
@@ -341,7 +341,7 @@ async function restartAll(
 async function waitUntilStopped(
   control: MeshControl,
   users: readonly Plan[],
-  origin?: StepOrigin,
+  origin?: Origin,
 ): Promise<void> {
   for (const { app } of users) await control.stopApp(app, origin);
   const deadlineMs = performance.now() + STOP_TIMEOUT_MS;

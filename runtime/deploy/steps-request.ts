@@ -1,13 +1,14 @@
 /** Keeps the place of a command of several steps among the other commands for its apps. */
 import { codeOf } from '../../machines/kernel/coded-error.ts';
-import type { MeshControl, StepOrigin, StepsRequest } from '../mesh/control/mesh-control.ts';
+import type { Origin } from '../../machines/workload/plan.ts';
+import type { MeshControl, StepsRequest } from '../mesh/control/mesh-control.ts';
 
 export interface Steps extends AsyncDisposable {
   /**
    * What each step adds to its origin. It is empty if the mesh runs 0.5.0, or if its process has been
    * replaced. The steps are then independent commands, unless the request was already cancelled.
    */
-  mark(): Pick<StepOrigin, 'request'>;
+  mark(): Pick<Origin, 'request'>;
 }
 
 export const isOvertaken = (error: unknown): boolean =>

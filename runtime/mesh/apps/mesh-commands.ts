@@ -47,7 +47,6 @@ import type {
   MeshControl,
   RunRequest,
   ScaleRequest,
-  StepOrigin,
   StepsRequest,
 } from '../control/mesh-control.ts';
 import { QUEUE_TIMEOUT_MS } from '../control/operations.ts';
@@ -572,11 +571,7 @@ async function retireTwin(
     );
 
   // The user may change the parent app, but need not have access to the process by its own name.
-  const {
-    userSince: _since,
-    request: _id,
-    ...author
-  }: UserOrigin & StepOrigin = request.origin ?? {};
+  const { userSince: _since, request: _id, ...author }: UserOrigin = request.origin ?? {};
   await scaleApp(mesh, {
     app: twin.app,
     min: 0,
@@ -686,7 +681,7 @@ function restartApp(mesh: MeshParts, app: string, origin?: Origin): Promise<Plan
   });
 }
 
-async function stopApp({ fabric }: MeshParts, app: string, origin?: StepOrigin): Promise<Plan> {
+async function stopApp({ fabric }: MeshParts, app: string, origin?: Origin): Promise<Plan> {
   const { request } = origin ?? {};
   const isOpen = ({ id, fate }: OpenRequest): boolean => id === request && fate !== 'cancelled';
   if (request !== undefined && !(await fabric.requests(app)).some(isOpen))
@@ -733,7 +728,7 @@ async function untilSettled({ fabric, clock }: MeshParts, app: string, signal: A
 }
 
 /** Returns an app to the version that it had before its unfinished deployment. */
-async function cancelUnfinished(mesh: MeshParts, app: string, origin: StepOrigin): Promise<void> {
+async function cancelUnfinished(mesh: MeshParts, app: string, origin: Origin): Promise<void> {
   const settled = await mesh.fabric.settled(app);
   if (settled === null || (await planOf(mesh, app)).ties?.partOf !== undefined) return;
   const { base } = settled;
@@ -925,7 +920,7 @@ export async function removeApp(
   await request.awaitTurn(app, { signal });
 
   const { plan, home, processes } = await find();
-  const step: StepOrigin = { request: request.id };
+  const step: Origin = { request: request.id };
   await attemptAll(processes, (process) => removeApp(mesh, process, false, false, step));
   const deadline = clock.monotonicNow() + REMOVE_TIMEOUT_MS;
   while ((await instanceRows(mesh, { app, withJobs: true })).length > 0) {

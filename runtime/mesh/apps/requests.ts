@@ -13,7 +13,7 @@ import {
 import { pause } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { fabricError, requestError } from '../../../machines/workload/fabric-errors.ts';
-import type { Outcome, Reason } from '../../../machines/workload/plan.ts';
+import type { Origin, Outcome, Reason } from '../../../machines/workload/plan.ts';
 import {
   blockerOf,
   type OpenRequest,
@@ -24,7 +24,6 @@ import type { NextStep } from '../../../machines/workload/rollout.machine.ts';
 import type { Tree } from '../../../supervisor/index.ts';
 import type { Servers } from '../servers/servers.ts';
 import type { DeferrableFiles } from './deferrable-files.ts';
-import type { StepOrigin } from '../control/mesh-control.ts';
 import {
   QUEUE_TIMEOUT_MS,
   RELEASE_TIMEOUT_MS,
@@ -50,7 +49,7 @@ interface Parts extends Pick<WorkloadPorts, 'fabric' | 'clock'> {
 export interface Command<Result> {
   readonly app: string;
   readonly kind: 'deployment' | 'rollback' | 'adjustment';
-  readonly origin: StepOrigin | undefined;
+  readonly origin: Origin | undefined;
   /** Whether its caller waits as long as a release command can take. Default: false. */
   readonly isPatient?: boolean;
   /** Aborts when the caller has gone. That ends the request only while it is queued. */
@@ -129,7 +128,7 @@ export class Requests implements RequestPort {
   }
 
   /** Rejects with MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN for a step of a request that was cancelled. */
-  async open(apps: readonly string[], kind: RequestKind, given?: StepOrigin): Promise<Opened> {
+  async open(apps: readonly string[], kind: RequestKind, given?: Origin): Promise<Opened> {
     const { fabric, ports, server, clock } = this.#mesh();
     const { request: stepOf, ...origin } = given ?? {};
     const id = ports.random.hex(8);

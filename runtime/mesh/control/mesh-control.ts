@@ -40,11 +40,6 @@ import type { NoticeControl } from '../alerts/alert-control.ts';
 import type { PageControl } from '../login/dashboard-control.ts';
 import type { UsageControl } from '../usage/usage-control.ts';
 
-/** With `request`, a change is a step of a request from `openRequest`. That is not stored in the history. */
-export interface StepOrigin extends Origin {
-  readonly request?: string;
-}
-
 export interface StepsRequest {
   readonly apps: readonly string[];
   /**

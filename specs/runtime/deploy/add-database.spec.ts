@@ -29,6 +29,7 @@ it.each([
     home: home.path,
     info: async () => ({}),
     apps: async () => apps,
+    openRequest: () => [],
     settings: async (app) => (app === 'shop' ? shop : own) ?? { env: {}, secrets: [] },
     describeData: async () => ({ entries }),
     run: () => Promise.reject(new TerminalError('MESH_ERR_TEST', 'It failed.')),
