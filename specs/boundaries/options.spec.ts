@@ -47,6 +47,10 @@ const GUARDS = [
   'trustKey(0).app',
   'connectUserApi(0).roots',
   'PageControl.pageLink(0).person',
+  ...['deployFolder(1)', 'deploySpore(1)', 'MeshControl.run(0)'].flatMap((call) => [
+    `${call}.gate.basicAuth`,
+    `${call}.gate.allowFrom`,
+  ]),
 ];
 /** These have always refused every unknown key. */
 const STRICT = /^ClusterOperations\.|^postgresJournal|\.calls\.\*|\.(keyed|log)$|\.manifest\b/;

@@ -9,6 +9,23 @@ const ACCEPTED = [
       history.start === 'new' && call?.name === 'apply' && !kind.endsWith('cause'),
   },
   {
+    reason: 'A first deployment that is cancelled leaves a stopped app, as one that fails does.',
+    rules: ['change-not-copy', 'adjustments-cancel-nothing'],
+    applies: ({ history, calls }, { kind }) =>
+      history.start === 'new' &&
+      calls[0].outcome === 'replaced' &&
+      /^wrong once|^an adjustment is cancelled/.test(kind),
+  },
+  {
+    reason: 'An `apply` cannot take back a new app that a newer `apply` has taken over.',
+    rules: ['change-not-copy'],
+    applies: ({ calls }, { kind }) =>
+      kind === 'wrong api' &&
+      ['replaced', 'failed'].every((outcome) =>
+        calls.some((call) => call.name === 'apply' && call.outcome === outcome),
+      ),
+  },
+  {
     reason: 'A server of 0.5.0 takes no claim for the commands that it accepts.',
     mode: 'mixed',
     rules: CONCURRENCY,
