@@ -130,8 +130,11 @@ export function blockerOf(
 }
 
 /** Whether an adjustment must not start its app, because of a newer stop or a volume swap. */
-export const leavesStopped = (all: readonly OpenRequest[], own: OpenRequest): boolean =>
-  own.fate === 'stopped' || all.some(({ kind, id }) => kind === 'data' && id !== own.stepOf);
+export function leavesStopped(all: readonly OpenRequest[], own: OpenRequest): boolean {
+  // Only the oldest swap has begun.
+  const swap = all.find(({ kind }) => kind === 'data');
+  return own.fate === 'stopped' || (swap !== undefined && swap.id !== own.stepOf);
+}
 
 /** An entry of `requests` in the status of an app. */
 export interface RequestView {
