@@ -26,6 +26,13 @@ const ACCEPTED = [
       ),
   },
   {
+    reason: 'An `apply` that cannot roll an app back, as after a restart of the mesh, says so.',
+    rules: ['change-not-copy'],
+    applies: ({ calls }, { kind }) =>
+      kind === 'wrong api' &&
+      calls.some(({ error }) => error?.message.includes('api was not rolled back')),
+  },
+  {
     reason: 'A server of 0.5.0 takes no claim for the commands that it accepts.',
     mode: 'mixed',
     rules: CONCURRENCY,
