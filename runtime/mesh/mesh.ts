@@ -27,7 +27,8 @@ import { openInspection, type InspectionControl, type OpenInspector } from './in
 import { inspectorSource } from './inspector-source.ts';
 import type { LastEdge } from './ingress/last-edge.ts';
 import { leaveFabric, serverControl, startServerApi } from './server-api/server-control.ts';
-import { appCommands, removeApp } from './apps/mesh-commands.ts';
+import { appCommands } from './apps/mesh-commands.ts';
+import { removeApp } from './apps/remove-app.ts';
 import { appStatus, appStatuses, instanceRows, withLastRun } from './apps/mesh-view.ts';
 import { MeshPeer } from './mesh-peer.ts';
 import { execInApp } from './jobs/one-offs.ts';

@@ -22,7 +22,7 @@ import type { MachineView, Servers } from '../servers/servers.ts';
 import { meshLogs, sendLogs } from './server-logs.ts';
 import { queryAll, revertOnFullDisks, viewRoutes } from './server-views.ts';
 import type { Measurements } from '../usage/measurements.ts';
-import { forgetRemoved } from '../apps/mesh-commands.ts';
+import { forgetRemoved } from '../apps/remove-app.ts';
 import { ownInstanceRows } from '../apps/mesh-view.ts';
 import { execInApp, release } from '../jobs/one-offs.ts';
 import { instanceIn } from '../services/services.ts';

@@ -43,7 +43,7 @@ const USES_APP_FOLDERS: Readonly<Record<string, string>> = {
   'cli/commands/app/app.ts': TOP_ONLY,
   'deploy/app-data.ts': BY_COPIER,
   'mesh/actors/app-actors.ts': BY_COPIER,
-  'mesh/apps/mesh-commands.ts': TOP_ONLY,
+  'mesh/apps/remove-app.ts': TOP_ONLY,
   'mesh/data/app-data.ts': BY_COPIER,
   'mesh/data/backup-format.ts': TOP_ONLY,
   'mesh/data/carry-over.ts': BY_COPIER,

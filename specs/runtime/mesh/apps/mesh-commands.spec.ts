@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { rangeOf, refuseMissing } from '../../../../runtime/mesh/apps/mesh-commands.ts';
+import { refuseMissing } from '../../../../runtime/mesh/apps/publish.ts';
+import { rangeOf } from '../../../../runtime/mesh/apps/run-app.ts';
 import { errorWithDetails } from '../../../support/thrown-code.ts';
 
 const range = (min: number, max = min) => ({ min, max });

@@ -1,0 +1,181 @@
+/** `mesh rollback`: returns to an earlier version, or cancels an unfinished one. */
+import { isDeepStrictEqual } from 'node:util';
+import { goodDeployments } from '../../../machines/workload/changes.ts';
+import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import type { Configuration, Deployment, Origin, Plan } from '../../../machines/workload/plan.ts';
+import { isDeploying } from '../../../machines/workload/requests.ts';
+import { hasChange, setsVersion } from '../../../machines/workload/unfinished.ts';
+import type { MeshParts } from '../compose.ts';
+import {
+  NO_SETTINGS,
+  planOf,
+  type Draft,
+  type Drafted,
+  publish,
+  ifChanged,
+  restoredGate,
+} from './publish.ts';
+
+/** The variables and secrets of instances with the given restart count. */
+const settingsAt = async ({ fabric }: MeshParts, app: string, restart: number) =>
+  (await fabric.configuration(app, restart)) ?? NO_SETTINGS;
+
+/**
+ * Finds the requested generation, or else the newest successful one with a different digest (or,
+ * with `withSettings`, different settings).
+ */
+async function rollbackTarget(
+  mesh: MeshParts,
+  plan: Plan,
+  generation: number | undefined,
+  withSettings: boolean,
+): Promise<Deployment | undefined> {
+  const history = await mesh.fabric.history(plan.app);
+  if (generation !== undefined)
+    return history.find((one) => one.generation === generation && one.outcome === 'succeeded');
+  const now = await settingsAt(mesh, plan.app, plan.restart);
+  for (const one of goodDeployments(history)) {
+    if (one.digest !== plan.digest) return one;
+    if (withSettings && !isDeepStrictEqual(await settingsAt(mesh, plan.app, one.restart), now))
+      return one;
+  }
+  return undefined;
+}
+
+/**
+ * The values of `mesh run --env` belong to a version, so they return with it. The exception is a
+ * name whose stored variable or secret has changed since then, and MESH_ACCEPT, which overrode the
+ * release check for the actors of that time.
+ */
+function withRunVariablesOf(
+  then: Configuration,
+  { once: _replaced, ...stored }: Configuration,
+): Configuration {
+  const restored = Object.entries(then.once ?? {}).filter(
+    ([name]) =>
+      name !== 'MESH_ACCEPT' &&
+      then.env[name] === stored.env[name] &&
+      then.secrets[name] === stored.secrets[name],
+  );
+  return restored.length === 0 ? stored : { ...stored, once: Object.fromEntries(restored) };
+}
+
+export function rollbackApp(
+  mesh: MeshParts,
+  app: string,
+  generation?: number,
+  withSettings = false,
+  origin?: Origin,
+): Promise<Plan> {
+  return publish(mesh, { app, kind: 'rollback', origin }, (id) =>
+    draftRollback(mesh, { app, id, generation, withSettings, origin }),
+  );
+}
+
+interface RollbackRequest {
+  readonly app: string;
+  readonly id: string;
+  readonly generation: number | undefined;
+  readonly withSettings: boolean;
+  readonly origin: Origin | undefined;
+}
+
+/** The entry of the version that runs, if a `run` or `apply` before the request `id` is unfinished. */
+async function beforeUnfinished({ fabric }: MeshParts, app: string, id: string) {
+  const [settled, history] = [await fabric.settled(app), await fabric.history(app)];
+  const isGood = ({ outcome }: Deployment): boolean => outcome === 'succeeded';
+  if (settled !== null) {
+    // A second rollback goes further back, as it would after the first one.
+    if (hasChange(history.find(setsVersion) ?? {}, 'rollback')) return undefined;
+    return history.find((one) => isGood(one) && one.generation <= (settled.base?.generation ?? 0));
+  }
+  const all = await fabric.requests(app);
+  const earlier = all.slice(
+    0,
+    all.findIndex((one) => one.id === id),
+  );
+  return earlier.some((one) => isDeploying(one) && one.kind !== 'rollback')
+    ? history.find(isGood)
+    : undefined;
+}
+
+/** Drafts the version of an earlier entry, with the settings that `change` makes of the current ones. */
+async function draftReturn(
+  mesh: MeshParts,
+  app: string,
+  { digest, generation: rollbackTo }: Deployment,
+  origin: Origin | undefined,
+  change?: { readonly of: (now: Configuration) => Configuration; readonly isForced: boolean },
+): Promise<Drafted> {
+  const [plan, settled] = [await planOf(mesh, app), await mesh.fabric.settled(app)];
+  const { min, max, strategy } = settled ?? plan;
+  const now = settled?.configuration ?? (await settingsAt(mesh, app, plan.restart));
+  const configuration = change?.of(now) ?? now;
+  const request: Draft = {
+    app,
+    digest,
+    min,
+    max,
+    strategy,
+    rollbackTo,
+    ...(settled && { hosts: settled.hosts }),
+    ...(await restoredGate(mesh, app, settled)),
+    ...(change?.isForced ? { configuration } : await ifChanged(mesh, app, configuration)),
+    ...(origin && { origin }),
+  };
+  return { request, cancelsUnfinished: settled !== null };
+}
+
+async function draftRollback(
+  mesh: MeshParts,
+  { app, id, generation, withSettings, origin }: RollbackRequest,
+): Promise<Drafted> {
+  const plan = await planOf(mesh, app);
+  const partOf = plan.ties?.partOf;
+  const refusal = (found: string, hint?: string): Error =>
+    fabricError('MESH_ERR_FABRIC_NO_ROLLBACK', `Cannot roll back ${app}: ${found}.`, {
+      details: { app, generation },
+      ...(hint !== undefined && { hint }),
+    });
+  if (partOf !== undefined)
+    throw refusal(
+      `it is a process of ${partOf}`,
+      `Roll back the whole app: mesh rollback ${partOf}`,
+    );
+  const running = generation === undefined ? await beforeUnfinished(mesh, app, id) : undefined;
+  if (running && !withSettings) {
+    const base = (await mesh.fabric.settled(app))?.base;
+    const staysStopped = base ? base.outcome === 'stopped' : plan.intent === 'stop';
+    return { ...(await draftReturn(mesh, app, running, origin)), staysStopped };
+  }
+  const target = running ?? (await rollbackTarget(mesh, plan, generation, withSettings));
+  if (target === undefined && generation !== undefined)
+    throw refusal(`generation ${generation} did not succeed or does not exist`);
+  if (target === undefined)
+    throw refusal(
+      `no earlier deployment with a different package ${withSettings ? 'or different settings ' : ''}succeeded, apart from those already rolled back`,
+      (await rollbackTarget(mesh, plan, undefined, true)) === undefined
+        ? `To return to a specific generation from \`mesh history ${app}\`, run: mesh rollback ${app} GENERATION`
+        : `To undo the last change to its variables and secrets, run: mesh rollback ${app} --settings`,
+    );
+  const then = await settingsAt(mesh, app, target.restart);
+  const of = (now: Configuration) => withRunVariablesOf(then, withSettings ? then : now);
+  return draftReturn(mesh, app, target, origin, { of, isForced: withSettings });
+}
+
+/** Returns an app to the version that it had before its unfinished deployment. */
+export async function cancelUnfinished(
+  mesh: MeshParts,
+  app: string,
+  origin: Origin,
+): Promise<void> {
+  const settled = await mesh.fabric.settled(app);
+  if (settled === null || (await planOf(mesh, app)).ties?.partOf !== undefined) return;
+  const { base } = settled;
+  if (base === undefined || base.outcome === 'stopped')
+    await mesh.fabric.stopApp(app, origin, { stepOf: origin.request });
+  else
+    await publish(mesh, { app, kind: 'rollback', origin }, () =>
+      draftReturn(mesh, app, base, origin),
+    );
+}
