@@ -204,6 +204,7 @@ const ROWS: readonly Row[] = [
   ['journal repair absent.sqlite shop/a absent.json', 'MESH_ERR_CLI_INPUT', EXIT.failed],
   ['journal discard absent.sqlite shop/a', 'MESH_ERR_CLI_INPUT', EXIT.failed],
   ['journal restore absent.sqlite shop/a', 'MESH_ERR_CLI_INPUT', EXIT.failed],
+  ['journal backup absent.sqlite copy.sqlite', 'MESH_ERR_CLI_INPUT', EXIT.failed],
   ['machine ls extra', USAGE, EXIT.usage],
   ['machine graph nobody', 'MESH_ERR_CHART_UNKNOWN', EXIT.notFound],
   ['machine graph rollout --format pdf', USAGE, EXIT.usage],
