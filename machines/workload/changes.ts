@@ -25,10 +25,13 @@ export interface Difference {
   readonly rollback: { readonly generation: number; readonly settings?: Configuration } | undefined;
 }
 
+/** The first change of a `run` or `apply` that deploys the package that the app already has. */
+export type MarkedChange = Change & { readonly isDeployment?: boolean };
+
 /** Lists the changes, most significant first. Empty if nothing changed. */
 export function changesOf(difference: Difference): Change[] {
   const { last, plan, hosts, before = NOTHING, after = NOTHING, isRestart, rollback } = difference;
-  const changes: Change[] = [];
+  const changes: MarkedChange[] = [];
   if (rollback !== undefined)
     changes.push({
       kind: 'rollback',

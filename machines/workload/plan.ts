@@ -94,12 +94,7 @@ interface NamesChanged {
 }
 
 /** One difference between a deployment and the previous desired state. */
-export type Change = ChangeOfKind & {
-  /** Set on the first change if `run` or `apply` deployed the package that the app already had. */
-  readonly isDeployment?: boolean;
-};
-
-type ChangeOfKind =
+export type Change =
   /** New code. `from` is the previous version, or null for the first deployment. */
   | { readonly kind: 'version'; readonly from: string | null }
   /**

@@ -2,6 +2,7 @@
  * Reads the entries of a history that have no result of their own yet: the pending deployment, and
  * those that it has superseded. Histories are newest first.
  */
+import type { MarkedChange } from './changes.ts';
 import type { Change, Configuration, Deployment } from './plan.ts';
 import { withParentChanges } from './related-apps.ts';
 
@@ -9,7 +10,7 @@ type Entry = Pick<
   Deployment,
   'generation' | 'digest' | 'restart' | 'min' | 'max' | 'outcome' | 'reason'
 > & {
-  readonly changes?: readonly Change[] | null;
+  readonly changes?: readonly MarkedChange[] | null;
 };
 
 export const hasChange = (entry: Pick<Entry, 'changes'>, ...kinds: Change['kind'][]): boolean =>
