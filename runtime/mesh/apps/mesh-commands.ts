@@ -80,8 +80,12 @@ async function differingSecrets(mesh: MeshParts, { app, secrets = {} }: Configur
 async function stopApp({ fabric }: MeshParts, app: string, origin?: Origin): Promise<Plan> {
   const { request } = origin ?? {};
   const isOpen = ({ id, fate }: OpenRequest): boolean => id === request && fate !== 'cancelled';
-  if (request !== undefined && !(await fabric.requests(app)).some(isOpen))
-    throw overtakenError(app);
+  if (request !== undefined) {
+    // A process can be newer than the request of its app.
+    const parent = (await fabric.plan(app))?.ties?.partOf ?? app;
+    const open = [...(await fabric.requests(app)), ...(await fabric.requests(parent))];
+    if (!open.some(isOpen)) throw overtakenError(app);
+  }
   // The unfinished version is the request's own: `apply` puts a stopped app back this way.
   return fabric.stopApp(
     app,

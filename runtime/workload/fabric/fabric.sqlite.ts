@@ -172,9 +172,10 @@ class SqliteFabric implements Fabric {
     const valid = checked('Publishing a plan', schema.planRequestSchema, request);
     const nowMs = this.#clock.now();
     const plan = await this.#decide(PLACING, (db) =>
-      writeIf(db, valid.app, condition, nowMs, (isDeployment) =>
-        publishApp(db, valid, nowMs, isDeployment),
-      ),
+      writeIf(db, valid.app, condition, nowMs, ({ isDeployment, isAlone }) => {
+        const { processes: _, ...alone } = valid;
+        return publishApp(db, isAlone ? alone : valid, nowMs, isDeployment);
+      }),
     );
     return typeof plan === 'string' ? plan : rows.asPlan(plan);
   };
@@ -636,7 +637,7 @@ function writeIf<Written extends PlanRow | null>(
   app: string,
   condition: Condition,
   nowMs: number,
-  write: (isDeployment: boolean) => Written,
+  write: (how: { readonly isDeployment: boolean; readonly isAlone: boolean }) => Written,
 ): Written | NotAdmitted {
   const admission = admissionOf(db, app, condition);
   if (admission !== 'admitted') return admission;
@@ -648,8 +649,9 @@ function writeIf<Written extends PlanRow | null>(
     rows.planRow(db, app)?.intent === 'stop' &&
     leavesStopped(all, own);
 
-  const written = write(isDeployment);
-  if (staysStopped || condition.staysStopped) stop(db, { app }, nowMs);
+  // An adjustment that starts nothing leaves the processes as they are, too.
+  const written = write({ isDeployment, isAlone: staysStopped });
+  if (staysStopped || condition.staysStopped) stop(db, { app, isAlone: staysStopped }, nowMs);
   const others = isDeployment ? afterDecision(all, 'version', own) : all;
   putRequests(
     db,
@@ -685,8 +687,10 @@ function closeRequest(
     const failed = all.map((one) => (one === own ? { ...own, failure } : one));
     return own.failure ? undefined : putRequests(db, app, failed);
   }
-  // A removed app must not return.
-  const last = rows.planRow(db, app) ?? (own.fate ? undefined : firstPlan(db, app, claim, nowMs));
+  // A removed app must not return. A failure has had to wait only if the app had a plan.
+  const isGone = own.failure !== undefined || others.some(({ kind }) => kind === 'removal');
+  const last =
+    rows.planRow(db, app) ?? (isGone || isCancelled ? undefined : firstPlan(db, app, claim, nowMs));
   // A cancelled deployment gets an entry only if the history would otherwise not explain its migration.
   const isReplaced = isCancelled && (mustWait || others.some(isDeploying));
   if (last && !isReplaced) recordFailure(db, last, { ...own, claim, failure }, nowMs);
@@ -1051,6 +1055,8 @@ function endPending(
 }
 
 interface Stop extends StopOptions {
+  /** Leaves the app's processes running. Default: false. */
+  readonly isAlone?: boolean;
   readonly app: string;
   readonly origin?: Origin;
 }
@@ -1077,7 +1083,8 @@ function stop(db: Database, given: Stop, nowMs: number): PlanRow {
   const together = deployedTogether(db, app);
   // Otherwise the app and its processes would restart with different versions.
   if (together.some(isPending)) reopen(db, together);
-  for (const one of processRows(db, app)) stop(db, { ...given, app: one.app }, nowMs);
+  for (const one of given.isAlone ? [] : processRows(db, app))
+    stop(db, { ...given, app: one.app }, nowMs);
   if (last.intent === 'stop') return last;
   const plan = keepsVersion ? last : withoutVersion(db, last);
   endPending(db, app, 'stopped', nowMs);
