@@ -76,6 +76,13 @@ export function backgroundSpec(
   ) => periodic(clock, { id, everyMs, firstDelayMs: everyMs, run, ...more });
   const copying = { timeoutMs: COPY_TIMEOUT_MS };
   const immediately = { firstDelayMs: 0 };
+  const checkUsage = async (): Promise<void> => {
+    try {
+      adjustReserve(paths.reserve);
+    } finally {
+      await measurements.sample();
+    }
+  };
   const children = [
     servers &&
       moves &&
@@ -91,9 +98,8 @@ export function backgroundSpec(
     task('backups', 10_000, () => backups.runIfDue(), { ...copying, shutdown: 'brutal_kill' }),
     task('replaced-data', 600_000, expire, copying),
     task('package-gc', 600_000, () => packages.sweep()),
-    task('reserve', 2_000, () => adjustReserve(paths.reserve)),
     identities && task('certificate-reload', 2_000, () => reloader.poll(identities)),
-    task('usage', SAMPLE_MS, () => measurements.sample(), immediately),
+    task('usage', SAMPLE_MS, checkUsage, immediately),
     task('app-actors', 60_000, () => actors.check(), {
       shutdown: 'brutal_kill',
     }),

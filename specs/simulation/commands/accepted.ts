@@ -33,6 +33,12 @@ const ACCEPTED = [
       calls.some(({ error }) => error?.message.includes('api was not rolled back')),
   },
   {
+    reason:
+      'An `apply` that has waited for a removal replaces the variables that were set meanwhile.',
+    rules: ['change-not-copy'],
+    applies: ({ calls }, { kind }) => kind === 'wrong variables' && calls[0].name.startsWith('rm'),
+  },
+  {
     reason: 'A server of 0.5.0 takes no claim for the commands that it accepts.',
     mode: 'mixed',
     rules: CONCURRENCY,

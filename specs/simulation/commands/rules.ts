@@ -56,6 +56,8 @@ function mayReplace(other, call): boolean {
   // It has given up waiting for an earlier removal or import.
   if (hasCode(call, /APP_RUNNING/) && stopsApp(other) && isEarlier(other, call)) return true;
   if (!isAdjustment(call)) return isEarlier(call, other) && !isAdjustment(other);
+  // A project file lists all variables.
+  if (call.name === 'env set' && other.name === 'apply' && isEarlier(call, other)) return true;
   return stopsApp(other) || (other.name === call.name && /scale|secret/.test(call.name));
 }
 

@@ -165,7 +165,7 @@ describe('the metrics of a mesh', () => {
     const actors = text.split('\n').filter((line) => line.startsWith('mesh_actors{'));
     expect(actors.toSorted()).toEqual([
       'mesh_actors{machine="agent",status="running"} 2',
-      'mesh_actors{machine="background",status="running"} 8',
+      'mesh_actors{machine="background",status="running"} 7',
       'mesh_actors{machine="deployment-controller",status="running"} 1',
       'mesh_actors{machine="edge",status="running"} 1',
       'mesh_actors{machine="supervisor",status="running"} 10',
