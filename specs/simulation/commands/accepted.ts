@@ -17,6 +17,15 @@ const ACCEPTED = [
       /^wrong once|^an adjustment is cancelled/.test(kind),
   },
   {
+    reason:
+      'An app that has never run keeps the values of a failed adjustment, for lack of others.',
+    rules: ['change-not-copy'],
+    applies: ({ history, calls }, { kind }) =>
+      history.start === 'new' &&
+      calls[0].outcome === 'failed' &&
+      /^wrong (?:secret|instances)/.test(kind),
+  },
+  {
     reason: 'An `apply` cannot take back a new app that a newer `apply` has taken over.',
     rules: ['change-not-copy'],
     applies: ({ calls }, { kind }) =>
