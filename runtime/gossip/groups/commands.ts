@@ -189,6 +189,8 @@ async function enter(parts: GroupParts, log: GroupLog | undefined, name: string,
   draft.announceMoves();
   for (const text of texts)
     if (!text.isSigned && !draft.log.secrets.includes(text.key ?? '')) await restate(draft, text);
+  // An inviter that leaves deletes its keys, and the group's files need one.
+  if (draft.log.secrets.length === 0) draft.rotate();
   draft.tellAll('request');
   // Those who were excluded since the invitation may list this peer, which told them nothing before it joined.
   const seats = draft.state.seatsOf(own.publicKey).map(({ id }) => id);
@@ -201,18 +203,23 @@ async function enter(parts: GroupParts, log: GroupLog | undefined, name: string,
 async function invitationsTo(parts: GroupParts, name: string): Promise<Text[]> {
   const { store, own } = parts;
   const hidden = new Set((await store.rules()).map(({ peerId }) => peerId));
+  const logs = (await store.groupLogs()).filter((log) => log.name === name);
+  // An excluded member on an earlier release is not notified, and its next key looks like an invitation.
+  const isStaleIn = (status: GroupLog['status'], { from, isSigned }: Text): boolean =>
+    !isSigned &&
+    logs.some((log) => log.status === status && stateOf(log).standingOf(from) === 'excluded');
   let found: Text[] = [];
   for await (const { envelope } of sealedMessages(parts, 'direct')) {
     const { sender_id: sender, recipient_id: to } = envelope.header;
     const text = hidden.has(sender) ? undefined : await textIn(parts, envelope);
-    if (text?.name === name && text.key !== null) found.push(text);
+    if (text?.name === name && text.key !== null && !isStaleIn('joined', text)) found.push(text);
     if (!own.isOwn(sender)) continue;
 
     const sent = invitationIn(
       decodeText(envelope, await store.keysOf([to]), { own, groups: [] }).text,
     );
     if (sent?.name === name && sent.key === null && sent.members.length === 0)
-      found = found.filter(({ from }) => memberId(from) !== to);
+      found = found.filter((one) => memberId(one.from) !== to && !isStaleIn('left', one));
   }
   return found;
 }

@@ -9,7 +9,15 @@ import type { OwnKeys } from '../signer.ts';
 import type { GroupLog } from '../store/group-store.ts';
 import { emptyLog, GroupDraft, type GroupParts } from './draft.ts';
 import { ownKeyIn, stateOf, type State } from './log.ts';
-import { hexOf, isAuthentic, memberId, secretId, sizeOf, type GroupMessage } from './wire.ts';
+import {
+  hexOf,
+  isAuthentic,
+  memberId,
+  secretId,
+  sizeOf,
+  type GroupMessage,
+  type SignedUpdate,
+} from './wire.ts';
 
 /** The size of a history that a new member accepts from a contact: about 35,000 updates. */
 const HISTORY_BYTES_MAX = 16 * 1024 * 1024;
@@ -70,12 +78,20 @@ function logOf({ own }: GroupParts, logs: readonly GroupLog[], message: Received
   const isOfLeftGroup = named.some((log) => log.status === 'left' && hasRoot(log));
 
   const isCopy = (state: State): boolean => {
-    const isOfNamedPeer = message.origin === undefined && state.named.includes(message.from);
+    const isOfNamedPeer =
+      message.origin === undefined &&
+      (state.named.includes(message.from) || isListed(state, message));
     if (state.roots.some(({ type }) => type === 'create')) return isOfNamedPeer && !isOfLeftGroup;
     // A former member's list is out of date, and may name the founder of another group.
     return isOfNamedPeer || (ownKeyIn(own, state) !== undefined && isListed(state, message));
   };
-  return named.find((log) => hasRoot(log) || (log.status === 'joined' && isCopy(stateOf(log))));
+  const same = named.filter(
+    (log) => hasRoot(log) || (log.status === 'joined' && isCopy(stateOf(log))),
+  );
+  // An invitation that the first log has refused is in a log of its own.
+  const listsSender = (log: GroupLog, at: number): boolean =>
+    (at === 0 || log.status === 'invited') && isListed(stateOf(log), message);
+  return same.find(listsSender) ?? same[0];
 }
 
 /** A peer that has none of its valid invitations may be in an excluded member's copy of the group. */
@@ -88,6 +104,15 @@ function hasSeat(state: State, { from, kind, heads }: Received, union: State): b
   return seats.some((seat) => isRoot(seat) || seat.restates !== undefined || !unknown.has(seat));
 }
 
+const namesThisPeer = (
+  own: OwnKeys,
+  updates: readonly GroupUpdate[],
+  wanted: GroupUpdate['type'],
+) =>
+  updates.some(
+    ({ type, subjects }) => type === wanted && subjects.some((key) => own.isOwn(memberId(key))),
+  );
+
 /**
  * If this peer is a member only by a new invitation, it is no witness for what it stored before. Neither is an
  * invitee whose invitations have all become void. Returns the IDs of the sender's history, and of the other
@@ -97,23 +122,21 @@ function fromInvitation(own: OwnKeys, log: GroupLog, union: State, { heads }: Re
   const ownKeys = own.keys.map(({ publicKey }) => hexOf(publicKey));
   const news = union.missingAt(stateOf(log).heads);
   const seats = ownKeys.flatMap(union.seatsOf);
-  const namesThisPeer =
-    (wanted: GroupUpdate['type']) =>
-    ({ type, subjects }: GroupUpdate) =>
-      type === wanted && subjects.some((key) => ownKeys.includes(key));
-  const isInvited = news.some(namesThisPeer('invite'));
-  if (!(isInvited || log.status === 'invited') || !seats.every((seat) => news.includes(seat)))
-    return undefined;
-
+  const isInvited = namesThisPeer(own, news, 'invite');
   const others = new Set(union.missingAt(heads));
+  // An adopted list that the sender lacks may come from an excluded member on an earlier release.
+  const isNew = (seat: SignedUpdate) => news.includes(seat) || (isRoot(seat) && others.has(seat));
+  if (!(isInvited || log.status === 'invited') || !seats.every(isNew)) return undefined;
+
   const updates = union.missingAt([]).filter((one) => !others.has(one));
   const theirs = limitedStateOf({ updates }, STEPS_MAX);
   if (theirs === undefined || ownKeyIn(own, theirs) === undefined) return undefined;
 
   const signers = new Set([...theirs.members.keys(), ...ownKeys]);
-  // This peer has lost a mutual exclusion. Unless it is joined, it cannot pass on its own, so it gives that up.
-  const hasLost = seats.length === 0 && updates.some(namesThisPeer('exclude'));
-  if (isInvited && hasLost && log.status !== 'joined')
+  // Unless it is joined, this peer cannot pass on its own updates. It gives up those that cancel the invitation:
+  // a leave that the members did not take, or its side of a mutual exclusion.
+  const isCancelled = isInvited && seats.length === 0 && log.status !== 'joined';
+  if (isCancelled && namesThisPeer(own, updates, 'exclude'))
     for (const key of ownKeys) signers.delete(key);
   // Another member vouches for all that it knew. The next key signs a move, too.
   const isOther = (key: string) => theirs.members.has(key) && !ownKeys.includes(key);
@@ -124,6 +147,7 @@ function fromInvitation(own: OwnKeys, log: GroupLog, union: State, { heads }: Re
   const kept = new Set(union.missingAt([]).flatMap((one) => (rest.has(one) ? [] : one.id)));
   for (const { id, type, by, subjects, parents } of rest) {
     if (!signers.has(by) || !parents.every((one) => kept.has(one))) continue;
+    if (isCancelled && type === 'leave' && ownKeys.includes(by)) continue;
     kept.add(id);
     if (type === 'invite' || type === 'move') for (const key of subjects) signers.add(key);
   }
@@ -160,7 +184,7 @@ export async function receive(
   part: Received,
 ): Promise<boolean> {
   const { store, own } = parts;
-  const { from, name, kind } = part;
+  const { from, name } = part;
   const stored = new Map(
     logs.flatMap((log) => (log.name === name ? log.updates : [])).map((one) => [one.id, one]),
   );
@@ -174,9 +198,29 @@ export async function receive(
   const bytesMax = isKnown ? HISTORY_BYTES_MAX : STRANGER_BYTES_MAX;
   const checked = part.updates.map((one) => stored.get(one.id) ?? one);
   const message = assemble(parts, { ...part, updates: checked }, bytesMax);
-  if (message === undefined) return true;
+  return (
+    message === undefined ||
+    take(parts, { logs, contacts, bytesMax }, message, logOf(parts, logs, message))
+  );
+}
 
-  const same = logOf(parts, logs, message);
+interface Known {
+  readonly logs: readonly GroupLog[];
+  readonly contacts: ReadonlySet<string>;
+  /** The limit for the message's sender. */
+  readonly bytesMax: number;
+}
+
+/** Merges a whole message into the log of the same group, or into a new one. */
+async function take(
+  parts: GroupParts,
+  known: Known,
+  message: Received,
+  same?: GroupLog,
+): Promise<boolean> {
+  const { own } = parts;
+  const { logs, contacts, bytesMax } = known;
+  const { from, name, kind } = message;
   const log = same ?? { ...emptyLog(name), isFromStranger: true };
   const draft = new GroupDraft(parts, log);
   const isMember = isListed(draft.state, message);
@@ -219,6 +263,9 @@ export async function receive(
   };
   if (isAccepted()) {
     if (same === undefined && ownKeyIn(own, after) === undefined) return true;
+  } else if (hasOtherRoot && kind !== 'notice' && namesThisPeer(own, news, 'invite')) {
+    // The new root cannot change the stored log, but it can invite as any other group can.
+    return take(parts, known, message);
   } else if (isDropped && !hasOtherRoot && !draft.isMember) {
     // Of two copies that have excluded each other's members, `join` enters the one of the newest invitation.
     if (limitedStateOf({ updates }, STEPS_MAX)?.members.has(from) !== true) return true;
@@ -271,6 +318,9 @@ function merge(draft: GroupDraft, message: Received, updates: GroupLog['updates'
   // A peer that has not joined passes removals on without telling those whom they remove.
   if (state.missingAt(stateOf(log).heads).some(({ by }) => by !== from))
     for (const key of others) if (state.standingOf(key) !== 'member') draft.tell(key);
+  // A sender that has left will not greet its invitees.
+  if (state.standingOf(from) === 'left')
+    for (const key of draft.others) if (!others.includes(key)) draft.tell(key);
   // The union is news to everybody if neither side had it. A sender that has just lost its place tells nobody else.
   if (!isSenderBehind && ['member', 'left'].includes(state.standingOf(from))) return;
   for (const key of [...others, ...draft.others]) draft.tell(key);

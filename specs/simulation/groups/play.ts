@@ -399,6 +399,7 @@ export class Play {
         );
     if (this.#isAlwaysCurrent) await this.#checkNotices(lists, certain, members);
 
+    await world.noteKeysInTexts();
     const texts = new Map<string, string | false>();
     for (const name of NAMES) texts.set(name, await this.#say(name));
     await this.#settle();

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { INBOX_POLL_MS } from '../../../machines/gossip/session-limits.ts';
 import { findAuthor } from '../../../runtime/gossip/peer/find.ts';
-import { groupsIn } from '../../../runtime/gossip/peer/groups.ts';
+import { groupsIn, invitationIn } from '../../../runtime/gossip/peer/groups.ts';
 import { peerPaths } from '../../../runtime/gossip/peer/peer-home.ts';
 import { decodeText } from '../../../runtime/gossip/peer/rows.ts';
 import { seededRandom } from '../../support/supervised.ts';
@@ -291,6 +291,18 @@ export class World {
   async shown(name: string): Promise<string[]> {
     const messages = await (await this.#api(name)).messages({ kind: 'group', limit: 1000 });
     return messages.map(({ text }) => text);
+  }
+
+  /** An earlier release ignores the key in a text from a peer that it does not list, but its user has that key. */
+  async noteKeysInTexts(): Promise<void> {
+    for (const name of NAMES.filter((one) => this.releases[one] !== 'current')) {
+      const { own, store } = this.#peers[name];
+      for (const { envelope } of await store.sealedAfter('direct', 0, MAIL_MAX)) {
+        const keys = await store.keysOf([envelope.header.sender_id]);
+        const key = invitationIn(decodeText(envelope, keys, { own, groups: [] }).text)?.key;
+        if (key) this.#keys[name].set(key, Buffer.from(key, 'hex'));
+      }
+    }
   }
 
   hasKeyOf(name: string, text: string): boolean {
