@@ -3,7 +3,6 @@
  * statement, so it takes one round trip, holds no lock while waiting for the client, and works
  * through a pooler. Leases use the database server's clock.
  */
-import { pause } from '../../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { once } from '../../../../supervisor/keyed/loop.ts';
 import {
@@ -38,7 +37,6 @@ import {
   type StoredOverview,
 } from '../../../../supervisor/keyed/store.ts';
 import { retentionIn } from '../../../../supervisor/keyed/retention.ts';
-import { systemClock } from '../../../system/clock.system.ts';
 import { createSplitter } from '../journal/stored-parts.ts';
 import { SEQ_MAX, backlogSql } from '../keyed/backlog.ts';
 import { REV, headIn, loaded, wholeRecord } from '../keyed/checksum.ts';
@@ -48,6 +46,7 @@ import { processLogger } from '../../../system/process-logger.ts';
 import { SERVER_RUN, connectTo, type Connections, type Query } from './connections.postgres.ts';
 import { retentionJson } from '../keyed/retention.ts';
 import { cleanupStatement } from './cleanup.postgres.ts';
+import { Disconnected, lockPrefixOf } from './disconnected.postgres.ts';
 import { SENDER, TYPE_HASH, isReused, typeBitsOf } from '../keyed/event-ids.ts';
 import { MASK_BYTE, postgresOperations } from './operations.postgres.ts';
 import { addTables } from './optional-tables.postgres.ts';
@@ -72,12 +71,6 @@ const VACUUM_MESSAGES = 50_000;
  * The SQLSTATEs with which a stale commit deliberately fails: a null `rev`, or a division by zero.
  */
 const STALE = new Set<unknown>(['23502', '22012']);
-
-/**
- * A live process renews its lease as soon as its connection closes. It has this long to do so before a
- * starting process evicts it.
- */
-const RECONNECT_MS = 250;
 
 /** How long a batch waits for an ID in another transaction. All later messages wait meanwhile. */
 const ID_LOCK_MS = 50;
@@ -145,14 +138,17 @@ export async function openPostgresStore(
       const { message, hint } = tablesOutdated(what, schema, version);
       logger({ level: 'warn', message: `${message} ${hint}` });
     }
-    return storeOn(connections, schema, version);
+
+    const disconnected = new Disconnected(connections.query, schema);
+    if (creates && owns) await disconnected.beginWait();
+    return storeOn(connections, schema, version, disconnected);
   } catch (error) {
     await connections.close();
     throw error;
   }
 }
 
-function storeOn(connections: Connections, schema: string, version: number): ClusterStore {
+function storeOn(connections: Connections, schema: string, version: number, disconnected: Disconnected): ClusterStore {
   // Commands read the tables without migrating them.
   const suspensions = version > 1 ? '@.mesh_hold' : NO_SUSPENSIONS;
   const failing = failingSql({ hasFailures: version >= 5, suspensions });
@@ -163,7 +159,6 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
   const releases = async () =>
     version < 4 ? [] : releasesIn(await read('SELECT path, release FROM @.mesh_release'));
 
-  const lockPrefix = `mycelium ${schema} `;
   /** The optional tables that are known to exist. */
   const tables = new Set<OptionalTable>();
   let hasLock = false;
@@ -256,25 +251,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return rows.map(({ name }) => name);
     },
 
-    async evictDisconnected() {
-      const isGone = `CASE WHEN versions ->> '${TAKES_COMMANDS}' = ${SERVER_RUN}
-        THEN pg_try_advisory_xact_lock_shared(hashtextextended($1 || inbox, 0)) END`;
-      const lease = `node || ' ' || extract(epoch FROM lease_until)`;
-      const disconnected = await query<{ lease: string }>(
-        `SELECT ${lease} AS lease FROM @.mesh_node WHERE ${isGone}`,
-        lockPrefix,
-      );
-      if (disconnected.length === 0) return [];
-
-      await pause(systemClock, RECONNECT_MS);
-      const rows = await query<{ name: string }>(
-        `DELETE FROM @.mesh_node WHERE node IN (SELECT node FROM @.mesh_node
-          WHERE ${lease} = ANY ($2::text[]) AND ${isGone} FOR UPDATE SKIP LOCKED) RETURNING name`,
-        lockPrefix,
-        disconnected.map((row) => row.lease),
-      );
-      return rows.map(({ name }) => name);
-    },
+    evictDisconnected: () => disconnected.evict(),
 
     async leave(node) {
       const sql = `WITH gone AS (DELETE FROM @.mesh_node WHERE node = $1 RETURNING node),
@@ -625,7 +602,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     listen: (inbox, onHint) =>
       connections.listen({
         channels: [`${schema}_${inbox}`, `${schema}_${ALL_INBOXES}`],
-        lock: lockPrefix + inbox,
+        lock: lockPrefixOf(schema) + inbox,
         onPayload: (payload) => onHint(payload as Hint),
         onLock(isLocked) {
           hasLock = isLocked;
