@@ -20,6 +20,7 @@ import { createMachine, waitFor } from 'xstate';
 import { checkRelease, savedRelease } from '../../../runtime/library/testing/index.ts';
 import { postgresJournal, startTree } from '../../../runtime/index.ts';
 import { connectTo } from '../../../runtime/library/storage/postgres/connections.postgres.ts';
+import { Disconnected } from '../../../runtime/library/storage/postgres/disconnected.postgres.ts';
 import { hintFor } from '../../../supervisor/keyed/database-hints.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import {
@@ -53,6 +54,7 @@ import { needs } from '../../support/needs.ts';
 import { psql, startPostgres, unprivileged } from '../../support/postgres.ts';
 import { scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
+import { VirtualClock, settle } from '../../support/virtual-clock.ts';
 
 const ORDER = 'shop/order/42';
 const ORDERS = ordersOf(30);
@@ -325,6 +327,71 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       await start({ name: 'new' });
       await holdsLock(2);
       expect(await names()).toEqual(['live', 'new']);
+    });
+
+    describe('and another one has begun to wait for it', () => {
+      const THIS_RUN = 'extract(epoch FROM pg_postmaster_start_time())::text';
+      let clock;
+      let disconnected;
+      let isDown;
+      let last;
+
+      /** Resolves when the statements so far have ended, and their callers have continued. */
+      const idle = () => last.then(settle, settle);
+      async function pass(ms) {
+        await idle();
+        await clock.advance(ms);
+        await idle();
+      }
+
+      beforeEach(async () => {
+        await (await open()).close();
+        await addDead('first', THIS_RUN);
+        const run = async (text, values) => {
+          if (isDown) throw new Error('down');
+          return (await admin.query(text.replaceAll('@.', `${schema}.`), values)).rows;
+        };
+        isDown = false;
+        clock = new VirtualClock();
+        disconnected = new Disconnected((text, ...all) => (last = run(text, all)), schema, clock);
+        await disconnected.beginWait();
+      });
+
+      it('move 250 ms after that beginning, and no sooner', async () => {
+        await pass(200);
+        const evicted = disconnected.evict();
+        await pass(49);
+        expect(await names()).toEqual(['first']);
+        await pass(1);
+        expect(await evicted).toEqual(['first']);
+      });
+
+      it.each([
+        ['has disconnected later', () => addDead('second', THIS_RUN)],
+        ['has returned meanwhile', () => sql('UPDATE @.mesh_node SET lease_until = now()')],
+      ])('stay for another 250 ms with a process that %s', async (_, change) => {
+        await pass(250);
+        await change();
+        const before = await names();
+        const evicted = disconnected.evict();
+        await pass(249);
+        expect(await names()).toEqual(before);
+        await pass(1);
+        expect((await evicted).toSorted()).toEqual(before);
+      });
+
+      it('stay for another 250 ms if the wait has ended during an outage', async () => {
+        isDown = true;
+        await pass(250);
+        isDown = false;
+        await expect(disconnected.evict()).rejects.toThrow('down');
+
+        const evicted = disconnected.evict();
+        await pass(249);
+        expect(await names()).toEqual(['first']);
+        await pass(1);
+        expect(await evicted).toEqual(['first']);
+      });
     });
   });
 

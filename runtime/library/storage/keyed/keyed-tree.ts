@@ -1,7 +1,8 @@
 /** Chooses the store for a tree with keyed actors. Other trees never load this module. */
 import { hostname } from 'node:os';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import { createKeyedTree, type Membership } from '../../../../supervisor/keyed/keyed-tree.ts';
+import type { Membership } from '../../../../supervisor/keyed/keyed-tree.ts';
+import { checkAllDurableKeyed, kindsOf } from '../../../../supervisor/keyed/kind.ts';
 import { movedStore } from '../../../../supervisor/keyed/moved-store.ts';
 import type { ClusterStore } from '../../../../supervisor/keyed/store.ts';
 import { FormerPaths } from '../../../../supervisor/former-paths.ts';
@@ -10,9 +11,8 @@ import { databaseOf } from '../journal/journal.sqlite.ts';
 import { systemRandom } from '../../../system/random.system.ts';
 import { announceJournal } from './announce.ts';
 import { watchExit } from './clean-exit.ts';
-import { serveRequests } from './file-requests.ts';
 import type { PostgresJournal } from '../postgres/postgres-journal.ts';
-import { admit, type Lineage } from './release.ts';
+import type { Lineage } from './release.ts';
 import { treeParts } from './tree-parts.ts';
 
 interface Checks {
@@ -36,9 +36,11 @@ export async function openKeyedTree(
   const { journal, clock, logger } = options;
   const formerPaths = FormerPaths.in(spec);
   let store: ClusterStore;
-  const create = (membership: Membership): Promise<Tree> => {
+  const create = async (membership: Membership): Promise<Tree> => {
+    const { createKeyedTree } = await import('../../../../supervisor/keyed/keyed-tree.ts');
     // Actors in memory have no earlier release.
     if (!postgres && !journal) return createKeyedTree(spec, options, membership);
+    const { admit } = await import('./release.ts');
     const terms = { clock, logger: reported, checkRelease, formerPaths, owns: membership.owns };
     return createKeyedTree(spec, options, {
       ...membership,
@@ -56,6 +58,13 @@ export async function openKeyedTree(
   };
 
   if (postgres) {
+    // An invalid spec must not create or change the tables.
+    kindsOf(spec);
+    checkAllDurableKeyed(spec, spec.id);
+    // Opening the store begins the wait for a killed predecessor, so the other modules load afterwards.
+    const { openPostgresStore } = await import('../postgres/store.postgres.ts');
+    store = await openPostgresStore(postgres, logger && { logger });
+
     const { name, leaseMs, owns, idleMs } = postgres;
     const shared = await join({
       name: name ?? `${hostname()}:${process.pid}:${systemRandom.hex(2)}`,
@@ -64,15 +73,17 @@ export async function openKeyedTree(
       owns,
       watchExit,
       replaces: owns && name !== undefined,
-      async open() {
-        const { openPostgresStore } = await import('../postgres/store.postgres.ts');
-        return (store = await openPostgresStore(postgres, logger && { logger }));
-      },
+      open: async () => store,
+    }).catch(async (error: unknown) => {
+      // The store is already open if an import fails.
+      await store.close();
+      throw error;
     });
     announceJournal(postgres);
     return shared;
   }
 
+  const { serveRequests } = await import('./file-requests.ts');
   const tree = await join({
     name: 'local',
     leaseMs: Infinity,

@@ -6,9 +6,7 @@ import { afterTrial, reportedToMesh } from '../keyed/admission.ts';
 import type { PostgresJournal } from '../postgres/postgres-journal.ts';
 import type { Lineage } from '../keyed/release.ts';
 import { dropInPostgres, logDropped } from './drop.ts';
-import { checkJournal } from './journal.ts';
 import type { CheckOptions } from './report.ts';
-import { checkStore } from './store.ts';
 
 /** Creates the tree. With keyed actors, it calls `check` before it writes to their store. */
 export type Create = (
@@ -24,6 +22,7 @@ export async function startOnJournal(
   options: CheckOptions,
   create: Create,
 ): Promise<Tree> {
+  const { checkJournal } = await import('./journal.ts');
   const { tree, finish } = await reportedToMesh(options.logger, async (logger) => {
     const checked = await checkJournal(spec, journal, { ...options, logger }).catch(
       (error: unknown) => {
@@ -52,6 +51,8 @@ export async function startOnPostgres(
     create(logger, async (store) => {
       // A process that only sends may declare just the supervisors that it sends to.
       if (!postgres.owns && !options.drop) return {};
+      // This loads during the wait for a killed predecessor.
+      const { checkStore } = await import('./store.ts');
       const terms = { ...options, logger, reports: postgres.owns };
       const { drop, ...lineage } = await checkStore(spec, store, terms);
       dropped = drop.map((path) => ({ store, path }));

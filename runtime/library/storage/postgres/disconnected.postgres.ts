@@ -3,7 +3,7 @@
  * advisory lock, with the same lease and at least `RECONNECT_MS` apart. PostgreSQL does not record
  * when a connection closed, so the wait cannot begin before the first of these reads.
  */
-import { pause } from '../../../../machines/kernel/clock.ts';
+import { pause, type Clock } from '../../../../machines/kernel/clock.ts';
 import { TAKES_COMMANDS } from '../../../../supervisor/keyed/admin/operations-store.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import { SERVER_RUN, type Query } from './connections.postgres.ts';
@@ -24,11 +24,13 @@ export const lockPrefixOf = (schema: string): string => `mycelium ${schema} `;
 export class Disconnected {
   readonly #query: Query;
   readonly #lockPrefix: string;
+  readonly #clock: Clock;
   /** The wait that `beginWait` has begun, and the leases to which it applies. */
   #wait: { readonly leases: readonly string[]; readonly ended: Promise<unknown> } | undefined;
 
-  constructor(query: Query, schema: string) {
+  constructor(query: Query, schema: string, clock: Clock = systemClock) {
     this.#query = query;
+    this.#clock = clock;
     this.#lockPrefix = lockPrefixOf(schema);
   }
 
@@ -39,7 +41,7 @@ export class Disconnected {
     if (leases.length === 0) return;
 
     // A wait that ends during an outage does not count, because nobody could have renewed a lease.
-    const ended = pause(systemClock, RECONNECT_MS).then(() => this.#query('SELECT'));
+    const ended = pause(this.#clock, RECONNECT_MS).then(() => this.#query('SELECT'));
     // `evict` passes the error on, and its caller then starts over.
     ended.catch(() => {});
     this.#wait = { leases, ended };
@@ -53,7 +55,7 @@ export class Disconnected {
     if (leases.length === 0) return [];
 
     if (wait && leases.every((lease) => wait.leases.includes(lease))) await wait.ended;
-    else await pause(systemClock, RECONNECT_MS);
+    else await pause(this.#clock, RECONNECT_MS);
 
     const rows = await this.#query<{ name: string }>(
       `DELETE FROM @.mesh_node WHERE node IN (SELECT node FROM @.mesh_node

@@ -148,7 +148,12 @@ export async function openPostgresStore(
   }
 }
 
-function storeOn(connections: Connections, schema: string, version: number, disconnected: Disconnected): ClusterStore {
+function storeOn(
+  connections: Connections,
+  schema: string,
+  version: number,
+  disconnected: Disconnected,
+): ClusterStore {
   // Commands read the tables without migrating them.
   const suspensions = version > 1 ? '@.mesh_hold' : NO_SUSPENSIONS;
   const failing = failingSql({ hasFailures: version >= 5, suspensions });
