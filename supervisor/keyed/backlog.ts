@@ -39,6 +39,8 @@ export class Backlog {
   #newer = new Map<string, number>();
   /** The counts of the last range, without the messages admitted since. */
   #counted: ReadonlyMap<string, number> = new Map();
+  /** What `admitWith` has admitted since the last count began. That count may have missed it. */
+  readonly #unseen = new Map<string, number>();
   /** The highest count in `#newer`. */
   #most = 0;
   #after = 0;
@@ -73,7 +75,7 @@ export class Backlog {
   ): Promise<boolean> {
     const { path, capacity } = message;
     const isOld = this.#isOld;
-    const seemsFull = this.#waiting(path) >= capacity;
+    const seemsFull = this.#waiting(path) + (this.#unseen.get(path) ?? 0) >= capacity;
     if (isOld || seemsFull) this.#refresh(message);
 
     // Only a mailbox that seems full is worth a scan of more than one range.
@@ -83,6 +85,7 @@ export class Backlog {
         return false;
     }
     this.#addNewer(path);
+    add(this.#unseen, path, 1);
     return true;
   }
 
@@ -139,6 +142,7 @@ export class Backlog {
   async #advance(): Promise<void> {
     const closed = this.#closed[this.#turn++ % this.#closed.length];
     if (closed) await this.#recount(closed);
+    this.#unseen.clear();
     const rows = await this.#count(this.#after);
     this.isBehind = rows.reduce((sum, { waiting }) => sum + waiting, 0) === COUNTED_MAX;
     this.#countedMs = this.#scope.clock.monotonicNow();

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { openSqliteStore } from '../../../runtime/library/storage/sqlite/store.sqlite.ts';
 import { Backlog } from '../../../supervisor/keyed/backlog.ts';
 import { COUNTED_MAX } from '../../../supervisor/keyed/store.ts';
-import { VirtualClock } from '../../support/virtual-clock.ts';
+import { settle, VirtualClock } from '../../support/virtual-clock.ts';
 
 const WAITING = 10 * COUNTED_MAX;
 
@@ -42,5 +42,20 @@ describe('Backlog', () => {
     await world.store.remove(Array.from({ length: handled }, (_, at) => at + 1));
     expect(await world.fits('slow', WAITING - handled)).toBe(false);
     expect(await world.fits('slow', WAITING - handled + 1)).toBe(true);
+  });
+
+  it('remembers a message that it admits while the queue is being counted', async () => {
+    const counted = Promise.withResolvers();
+    const scope = {
+      store: { backlog: () => counted.promise },
+      clock: new VirtualClock(),
+      kinds: [{ capacity: 1 }],
+    };
+    const backlog = new Backlog(scope, { retry: (_, call) => call() });
+    const message = { path: 'order', capacity: 1 };
+    expect(await backlog.admitWith(message, () => settle().then(() => 0))).toBe(true);
+    counted.resolve([]);
+    await settle();
+    expect(await backlog.admitWith(message, async () => 1)).toBe(false);
   });
 });
