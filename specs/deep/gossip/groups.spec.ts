@@ -77,6 +77,17 @@ it.each([
   expect((await play(code, { steps, releases })).faults).toEqual([]);
 });
 
+it.each([
+  ["a rival key does not drop an earlier release's invitee", 820_171],
+  ["an excluded member's next key is no invitation", 820_090],
+  ["an excluded member's next key is no invitation after a leave", 820_110],
+  ["an excluded member's invitee does not bring its adopted list along", 820_047],
+  ['an excluded peer takes a notice from a member with a new key', 820_107],
+  ['an invitation with a further root is not refused', 821_036],
+])('%s', needs('an earlier release'), async (_, seed) => {
+  expect(await faultsIn('mixed', seed, 1)).toEqual([]);
+});
+
 it('the rules find the faults of 0.5.0', needs('an earlier release'), async () => {
   const rules = (await faultsIn('previous', 1, 14)).map(({ rule }) => rule);
   expect(rules).toEqual(expect.arrayContaining(['dropped', 'leak', 'shown']));

@@ -88,6 +88,16 @@ it.each([
     40_014,
     'exclude ann cy; off ann; rotate ann; moment; invite ann cy; exclude ann bob; moment; exclude bob ann; rotate ann; settle; say bob; settle; off bob',
   ],
+  [
+    'a peer that has declined a void invitation accepts a valid one',
+    830_682,
+    'meet; invite bob ed; exclude bob ann; invite ann di; moment; moment; decline di ed',
+  ],
+  [
+    'an invitee joins although its inviter has left and its mail has expired',
+    830_691,
+    'exclude ann bob; invite ann di; rekey cy; leave ann; week di ed',
+  ],
 ])('%s', async (_, seed, text) => {
   using code = openReleases();
   const steps = text.split('; ').map((step) => step.split(' '));
