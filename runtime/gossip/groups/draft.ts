@@ -45,6 +45,9 @@ const UNJOINED_ANSWER_BYTES_MAX = 16 * 1024;
 /** Up to this size, a message repeats the updates that its recipient has not confirmed. */
 const REPEATED_BYTES_MAX = 8 * 1024;
 
+/** A notice names this many of its sender's newest invitations. */
+const INVITATIONS_MAX = 16;
+
 type Details = Partial<Pick<SignedUpdate, 'restates' | 'generation' | 'atMs'>>;
 
 export const emptyLog = (name: string): GroupLog => ({
@@ -205,10 +208,14 @@ export class GroupDraft {
     if (reasons.size === 0) return;
 
     // The recipient may know only a former key of this peer. The moves go without their past.
-    const isOwnMove = ({ type, by }: SignedUpdate) =>
-      type === 'move' && this.parts.own.isOwn(memberId(by));
+    const isOwn = (one: string): boolean => this.parts.own.isOwn(memberId(one));
+    const isOwnMove = ({ type, by }: SignedUpdate) => type === 'move' && isOwn(by);
     const updates = [...missing].filter((update) => reasons.has(update) || isOwnMove(update));
-    this.#seal(key, { kind: 'notice', heads: [], updates, secrets: [] });
+    const invitations = this.log.updates
+      .filter(({ type, subjects }) => type === 'invite' && subjects.some(isOwn))
+      .slice(-INVITATIONS_MAX)
+      .map(({ id }) => id);
+    this.#seal(key, { kind: 'notice', heads: [], invitations, updates, secrets: [] });
   }
 
   /** Stores the updates and their mail in one transaction, and then applies their effects. */
@@ -258,10 +265,13 @@ export class GroupDraft {
   #post(key: string, kind: GroupMessage['kind']): void {
     const { state, log } = this;
     const { heads } = state;
-    if (kind === 'request' && !state.members.has(key)) {
+    // Anyone can make an invitation that names the members of another group, who would trust this peer's copy.
+    const isWithheld = log.status === 'invited' && log.heads[key] === undefined;
+    if (kind === 'request' && (isWithheld || !state.members.has(key))) {
       const formerKeys = heads.length === 0 ? formerKeysOf(this.parts.own) : undefined;
       return this.#seal(key, { kind, heads, updates: [], secrets: [], formerKeys });
     }
+    if (isWithheld) return;
     if (state.listedKeyOf(key) === undefined) return this.notify(key, []);
     if (!state.members.has(key)) return;
 

@@ -59,20 +59,25 @@ function assemble({ store }: GroupParts, part: Received, bytesMax: number): Rece
   return undefined;
 }
 
-/** Whether the sender is a member, under its own key or one that its updates show to be a former one. */
-function isListed({ members }: State, { from, updates }: Received): boolean {
+/** The sender's key, and those that its updates show to be former ones. */
+function senderKeys({ from, updates }: Received): Set<string> {
   const keys = new Set([from]);
   for (const { type, by, subjects } of updates.toReversed())
     if (type === 'move' && subjects.some((key) => keys.has(key))) keys.add(by);
-  return keys.values().some((key) => members.has(key));
+  return keys;
 }
+
+const isListed = ({ members }: State, message: Received): boolean =>
+  senderKeys(message)
+    .values()
+    .some((key) => members.has(key));
 
 /**
  * Groups with a common root are the same. So are the copies that members made of one group at their upgrade.
  * Any other group of this name stays apart, or its members would get each other's keys.
  */
 function logOf({ own }: GroupParts, logs: readonly GroupLog[], message: Received) {
-  const roots = new Set(message.roots);
+  const roots = new Set([...message.roots, ...message.updates.filter(isRoot).map(({ id }) => id)]);
   const hasRoot = (log: GroupLog): boolean => stateOf(log).roots.some(({ id }) => roots.has(id));
   const named = logs.filter(({ name }) => name === message.name);
   const isOfLeftGroup = named.some((log) => log.status === 'left' && hasRoot(log));
@@ -88,17 +93,20 @@ function logOf({ own }: GroupParts, logs: readonly GroupLog[], message: Received
   const same = named.filter(
     (log) => hasRoot(log) || (log.status === 'joined' && isCopy(stateOf(log))),
   );
-  // An invitation that the first log has refused is in a log of its own.
-  const listsSender = (log: GroupLog, at: number): boolean =>
-    (at === 0 || log.status === 'invited') && isListed(stateOf(log), message);
-  return same.find(listsSender) ?? same[0];
+  // An invitation with a root that the first log has refused is in a log of its own.
+  const hasAllRoots = (log: GroupLog, at: number): boolean =>
+    (at === 0 || log.status === 'invited') &&
+    roots.isSubsetOf(new Set(stateOf(log).roots.map(({ id }) => id)));
+  return same.find(hasAllRoots) ?? same[0];
 }
 
 /** A peer that has none of its valid invitations may be in an excluded member's copy of the group. */
-function hasSeat(state: State, { from, kind, heads }: Received, union: State): boolean {
-  if (kind === 'notice') return true;
-  const unknown = new Set(union.missingAt(heads));
-  const isSender = (key: string) => union.identityOf(key) === union.identityOf(from);
+function hasSeat(state: State, message: Received, union: State): boolean {
+  const shown = message.kind === 'notice' ? message.invitations : message.heads;
+  if (shown === undefined) return true;
+  const unknown = new Set(union.missingAt(shown));
+  const identities = new Set(senderKeys(message).values().map(union.identityOf));
+  const isSender = (key: string) => identities.has(union.identityOf(key));
   const seats = [...state.members.keys()].filter(isSender).flatMap(state.seatsOf);
   // Each member makes its own record of what an earlier release did.
   return seats.some((seat) => isRoot(seat) || seat.restates !== undefined || !unknown.has(seat));
@@ -124,8 +132,9 @@ function fromInvitation(own: OwnKeys, log: GroupLog, union: State, { heads }: Re
   const seats = ownKeys.flatMap(union.seatsOf);
   const isInvited = namesThisPeer(own, news, 'invite');
   const others = new Set(union.missingAt(heads));
-  // An adopted list that the sender lacks may come from an excluded member on an earlier release.
-  const isNew = (seat: SignedUpdate) => news.includes(seat) || (isRoot(seat) && others.has(seat));
+  // A root that the sender lacks may come from an excluded member, and so may the seats that it lacks.
+  const lacksRoot = union.roots.some((root) => others.has(root));
+  const isNew = (seat: SignedUpdate) => news.includes(seat) || (lacksRoot && others.has(seat));
   if (!(isInvited || log.status === 'invited') || !seats.every(isNew)) return undefined;
 
   const updates = union.missingAt([]).filter((one) => !others.has(one));
@@ -242,6 +251,17 @@ async function take(
     await draft.commit();
     return true;
   }
+
+  // Members take updates from whoever shows its invitation, so no second copy of the group may have that.
+  const isInOtherLog = (other: GroupLog): boolean => {
+    const stored = other === same || other.status === 'left' ? [] : other.updates;
+    return namesThisPeer(
+      own,
+      stored.filter(({ id }) => ids.has(id)),
+      'invite',
+    );
+  };
+  if (log.status !== 'joined' && news.length > 0 && logs.some(isInOtherLog)) return true;
 
   const merged = { updates: news.length > 0 ? [...log.updates, ...news] : log.updates };
   const isTrusted = isMember && log.status === 'joined';

@@ -51,6 +51,8 @@ const messageSchema = z.object({
   roots: z.array(hex).readonly(),
   origin: hex.optional(),
   heads: z.array(hex).readonly(),
+  /** A notice has no heads. It names the updates that invited its sender instead. */
+  invitations: z.array(hex).readonly().optional(),
   /** Parents first. */
   updates: z.array(updateSchema).readonly(),
   secrets: z.array(hex).readonly(),

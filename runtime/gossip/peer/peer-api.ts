@@ -15,7 +15,7 @@ import { greet, sayToGroups } from '../groups/protocol.ts';
 import { memberId } from '../groups/wire.ts';
 import type { PeerInfo, PeerView, RelayRow } from '../message-view.ts';
 import { AFTER_KEY_CHANGE, FILLS_GAPS, positionBytes, type Position } from '../position.ts';
-import { SEALED_OVERHEAD_BYTES, sealDirect, sealGroup } from '../sealed.ts';
+import { SEALED_OVERHEAD_BYTES, sealDirect, sealGroup, toCurve25519 } from '../sealed.ts';
 import type { OwnKeys } from '../signer.ts';
 import type { GapStore } from '../store/gap-store.ts';
 import type { GroupStore } from '../store/group-store.ts';
@@ -318,6 +318,10 @@ async function replaceContactKey(
   const { peerId: formerId } = await findPeer(store, nameOrId);
   const peer = peerIdOf(Buffer.from(publicKey, 'hex'));
   if (peer === formerId) return peer;
+  // The old key is excluded from the groups first, so a key that cannot be invited must fail before that.
+  if ((await store.peers()).some(({ peerId }) => peerId === publicKey))
+    throw keyError(publicKey, 'that is the id of a peer, not a public key');
+  toCurve25519(Buffer.from(publicKey, 'hex'));
   await replaceMember(groupPartsOf(parts), { formerId, publicKey }, () =>
     store.succeed(formerId, publicKey, clock.now()),
   );

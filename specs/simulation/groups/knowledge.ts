@@ -77,14 +77,19 @@ export class Knowledge {
 
   /**
    * The excluded peer has split the group by an exclusion of its own, and invited this peer to its side.
-   * The loser of a mutual exclusion can get there by anyone's invitation.
+   * The loser of a mutual exclusion can get there by anyone's invitation. An author that is out itself gives up
+   * its exclusion by accepting the excluded peer's invitation.
    */
   mayChangeSides(name: string, exclusion: Command): boolean {
     const later = this.commands.slice(this.commands.indexOf(exclusion));
     const own = this.commands.filter(({ verb, by }) => verb === 'exclude' && by === exclusion.who);
+    // An update is lost if every copy is, and a peer that is invited again is no witness for what it had before.
+    const isInvited = later.some(({ verb, who }) => verb === 'invite' && who === name);
+    if (exclusion.isForgotten && isInvited && this.about(exclusion.by, 'rekey').length > 0)
+      return true;
     const isMutual = name === exclusion.by && own.some(({ who }) => who === name);
     return (
-      own.length > 0 &&
+      (own.length > 0 || (name === exclusion.by && this.about(name, 'exclude').length > 0)) &&
       later.some(
         ({ verb, by, who }) =>
           verb === 'invite' && who === name && (isMutual || by === exclusion.who),

@@ -186,6 +186,17 @@ describe('a restored member', { tags: ['slow'] }, () => {
       expect((await api.info()).groups[0].members).toContainEqual({ name: 'bob', peerId });
   });
 
+  it.each([
+    ['its id', ({ bob }) => bob.own.peerId, 'MESH_ERR_PEER_KEY'],
+    ['no point on the curve', () => `02${'00'.repeat(31)}`, 'MESH_ERR_SEALED_KEY'],
+  ])('stays in the group if its replacement key is %s', async (_, keyIn, code) => {
+    await using at = await joined();
+    const { groups } = await at.ann.api.info();
+    const replaced = at.ann.api.replacePeer({ who: 'bob', publicKey: keyIn(at) });
+    await expect(replaced).rejects.toMatchObject({ code });
+    expect((await at.ann.api.info()).groups).toEqual(groups);
+  });
+
   it('gets the key after each restore', async () => {
     await using at = await joined();
     const restore = await backUpBob(at);

@@ -23,11 +23,11 @@ function forge({ relay, clock }, history = []) {
       const fields = { type, subjects, parents: stateOf({ updates: [...updates] }).heads, atMs: 0 };
       updates.push(signUpdate({ meshId: MESH, name: 'ops' }, { ...fields, ...details }, signers));
     },
-    send({ own }, to) {
+    send({ own }, to, claims = {}) {
       const { roots, heads } = stateOf({ updates });
       const origin = roots.find(({ type }) => type === 'create')?.id;
       const content = { name: 'ops', kind: 'news', heads, updates, secrets: [] };
-      const message = { ...content, roots: roots.map(({ id }) => id), origin };
+      const message = { ...content, roots: roots.map(({ id }) => id), origin, ...claims };
       const sealed = sealMessage(own, keyOf(to), message, clock.now());
       const mail = sealed.map((envelope) => ({ envelope, recipient: to.own.peerId }));
       relay.post({ id: own.peerId, publicKey: own.publicKey }, mail);
@@ -232,5 +232,72 @@ describe("the invitee of an excluded member's copy", { tags: ['slow'] }, () => {
     await inviteMax(at, at.ann);
     await joinMax(at);
     await expectWholeGroup(at);
+  });
+});
+
+describe('a forged root', { tags: ['slow'] }, () => {
+  const addRoot = (forged, { own }, keys: string[]) =>
+    forged.add('adopt', own.keys, keys, { parents: [], generation: 0 });
+
+  it("is not passed on with the announcement of a member's new key", async () => {
+    await using at = await lossyWorld('eve');
+    const [ann, bob, eve] = at.peers;
+    await found(at, ann, bob);
+    const formerKey = keyOf(ann);
+    await ann.rotateKey();
+    await at.run(at.peers);
+
+    const forged = forge(at);
+    addRoot(forged, eve, [keyOf(eve), formerKey, keyOf(bob)]);
+    forged.send(eve, ann);
+    await at.run(at.peers);
+    forged.add('exclude', eve.own.keys, [formerKey]);
+    forged.send(eve, ann);
+    await at.run(at.peers);
+    expect(await listAt(bob, at)).toEqual(['ann']);
+  });
+
+  it.each([
+    ['names its roots', {}],
+    ['hides its roots', { roots: [], origin: undefined }],
+  ])('cannot reuse an invitation, if the excluded sender %s', async (_, claims) => {
+    await using at = await lossyWorld('eve', 'max');
+    const [ann, bob, eve, max] = at.peers;
+    await found(at, ann, eve);
+    await change(ann, 'invite', bob);
+    await at.run(at.peers);
+    const [{ updates }] = await eve.store.groupLogs();
+    await change(ann, 'rotate', eve);
+    await at.run(at.peers);
+
+    const forged = forge(at, updates);
+    addRoot(forged, eve, [eve, max].map(keyOf));
+    forged.add('invite', eve.own.keys, [keyOf(bob)]);
+    forged.send(eve, bob, claims);
+    await at.run(at.peers);
+    await change(bob, 'join');
+    await at.run(at.peers);
+    expect([await listAt(ann, at), await listAt(bob, at)]).toEqual([['bob'], ['ann']]);
+  });
+
+  it("is not taken from an invitee that has joined the forger's group", async () => {
+    await using at = await lossyWorld('eve');
+    const [ann, bob, eve] = at.peers;
+    await change(ann, 'create');
+    await change(ann, 'invite', bob);
+    await at.run(at.peers);
+
+    at.relay.loses = ({ header }) =>
+      header.sender_id === eve.own.peerId && header.recipient_id === ann.own.peerId;
+    const keys = [keyAfter([])];
+    const members = [keyOf(ann)];
+    await writeGroup(peerPaths(at.folder.file('eve')).groups, { name: 'ops', keys, members });
+    await eve.api.addPeer({ publicKey: keyOf(bob) });
+    await change(eve, 'invite', bob);
+    await change(eve, 'rotate', ann);
+    await at.run(at.peers);
+    await change(bob, 'join');
+    await at.run(at.peers);
+    expect([await listAt(ann, at), await listAt(bob, at)]).toEqual([['bob'], ['eve']]);
   });
 });
