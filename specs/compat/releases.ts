@@ -21,9 +21,9 @@ export function isSuperseded(release: string): boolean {
   return own.commit === release && own.version === next?.version;
 }
 
-/** The options of a spec for this release. Each commit checks a version once, and the nightly proof checks every freeze. */
-export const oncePerVersion = (release: string) => ({
-  tags: isSuperseded(release) ? ['nightly'] : [],
+/** The options of a spec for this release. Each commit checks the oldest and the newest release, and the nightly proof checks all. */
+export const tagsOfRelease = (release: string) => ({
+  tags: [RELEASES[0], RELEASES.at(-1)].includes(release) ? [] : ['nightly'],
 });
 
 /** The results in this file that were wrong up to this release or a later one. */

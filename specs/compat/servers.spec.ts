@@ -11,7 +11,7 @@ import { openLab } from '../support/mesh/lab.ts';
 import { serversOn } from '../support/mesh/servers.ts';
 import { needs } from '../support/needs.ts';
 import { eventually } from '../support/until.ts';
-import { oncePerVersion } from './releases.ts';
+import { tagsOfRelease } from './releases.ts';
 
 const NEEDS = needs('root', 'ip', 'etcd', 'curl');
 
@@ -20,7 +20,7 @@ const fileOf = (release) => join(import.meta.dirname, release, 'servers.tar.gz')
 afterEach(() => void vi.unstubAllEnvs());
 
 for (const release of readdirSync(import.meta.dirname).filter((one) => existsSync(fileOf(one))))
-  it(`opens the servers of ${release}`, { ...NEEDS, ...oncePerVersion(release) }, async () => {
+  it(`opens the servers of ${release}`, { ...NEEDS, ...tagsOfRelease(release) }, async () => {
     await using lab = openLab(2);
     const [alpha, beta] = lab.machines;
     execFileSync('tar', ['xzf', fileOf(release), '-C', lab.folder]);

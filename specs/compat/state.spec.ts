@@ -14,7 +14,7 @@ import { startPostgres } from '../support/postgres.ts';
 import { eventually, until } from '../support/until.ts';
 import { opened } from './opened.ts';
 import { restoreDump } from './postgres-dump.ts';
-import { filesIn, oncePerVersion } from './releases.ts';
+import { filesIn, tagsOfRelease } from './releases.ts';
 
 const releases = readdirSync(import.meta.dirname).filter((name) =>
   existsSync(join(import.meta.dirname, name, 'state.tar.gz')),
@@ -39,7 +39,7 @@ const KEYED_DATA = {
 const isServing = ({ state, app }) => state === 'healthy' && !['bank', 'image'].includes(app);
 
 for (const release of releases)
-  describe(`the state of ${release}`, oncePerVersion(release), () => specsOfState(release));
+  describe(`the state of ${release}`, tagsOfRelease(release), () => specsOfState(release));
 
 function specsOfState(release: string): void {
   const open = () => opened(`${release}/state.tar.gz`);

@@ -20,7 +20,7 @@ import { startPostgres } from '../support/postgres.ts';
 import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
-import { RELEASES, ROOT, checkOut, oncePerVersion } from './releases.ts';
+import { RELEASES, ROOT, checkOut, tagsOfRelease } from './releases.ts';
 
 /** Each request sends one event to an account, which passes it on to the ledger. */
 const APP = `
@@ -82,7 +82,7 @@ async function bundleApp(checkout: string, library: string, folder: string): Pro
 for (const release of RELEASES.slice(repetitions(-1, RELEASES.indexOf('495ea170'))))
   it(
     `upgrades ${release} and its app without a failed request, or a lost or repeated event`,
-    { ...needs('an earlier release', 'postgres'), ...oncePerVersion(release) },
+    { ...needs('an earlier release', 'postgres'), ...tagsOfRelease(release) },
     async () => {
       await using stack = new AsyncDisposableStack();
       const folder = stack.use(scratch());

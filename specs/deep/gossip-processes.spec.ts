@@ -5,6 +5,7 @@ import { peerPaths } from '../../runtime/gossip/peer/peer-home.ts';
 import { until } from '../support/until.ts';
 import { LIES, createLiar } from '../support/gossip/liar.ts';
 import { peerProcesses, type PeerProcess } from '../support/gossip/peer-process.ts';
+import { NIGHTLY } from '../support/repetitions.ts';
 
 /** Time runs so much faster: a minute's patience for an answer is six seconds. */
 const CALM = 10;
@@ -99,7 +100,8 @@ describe('peers as processes', () => {
     expect((await bob.texts()).toSorted()).toEqual(texts(0, 40).toSorted());
   });
 
-  it('converge even if the relay, the requester or the responder is killed', async () => {
+  // scenarios/gossip/till-and-office.spec.ts also kills both peers and the relay.
+  it('converge even if the relay, the requester or the responder is killed', NIGHTLY, async () => {
     await using mesh = await peerProcesses(HASTE);
     const alice = await mesh.peer('alice');
     const bob = await mesh.peer('bob', [], { reconciles: false });

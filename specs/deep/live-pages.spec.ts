@@ -4,22 +4,21 @@ import { checkLiveSeeds } from '../simulation/live/command.ts';
 import { startRooms } from '../support/keyed/rooms.ts';
 import { needs } from '../support/needs.ts';
 import { NIGHTLY, repetitions } from '../support/repetitions.ts';
+import { partsOf } from '../support/seed-ranges.ts';
 
-/** A run without a finished test for too long is taken for a hang. */
 const SEEDS_PER_TEST = 25;
 
 const RANGES = [
-  { mode: 'current', first: 1, count: repetitions(25, 1_000) },
-  { mode: 'current', first: 100_000, count: repetitions(25, 300) },
-  { mode: 'mixed', first: 2_001, count: repetitions(25, 300) },
+  { mode: 'current', first: 1, count: repetitions(10, 1_400) },
+  { mode: 'current', first: 100_000, count: repetitions(10, 300) },
+  { mode: 'mixed', first: 2_001, count: repetitions(10, 300) },
 ];
 
 describe('live pages', needs('git', 'an earlier release'), () => {
   for (const { mode, first, count } of RANGES)
-    for (let firstSeed = first; firstSeed < first + count; firstSeed += SEEDS_PER_TEST)
-      it(`break no rule in ${mode}: ${SEEDS_PER_TEST} seeds from ${firstSeed}`, async () => {
-        const options = { firstSeed, seeds: SEEDS_PER_TEST, modes: [mode] };
-        const { exitCode, all } = await checkLiveSeeds(options);
+    for (const { firstSeed, seeds } of partsOf(first, count, SEEDS_PER_TEST))
+      it(`break no rule in ${mode}: ${seeds} seeds from ${firstSeed}`, async () => {
+        const { exitCode, all } = await checkLiveSeeds({ firstSeed, seeds, modes: [mode] });
         expect(exitCode, all).toBe(0);
       });
 

@@ -12,6 +12,7 @@ import { blocksOf } from '../support/docs/markdown.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { eventually, until } from '../support/until.ts';
 
 async function nginx(target: number) {
@@ -76,9 +77,13 @@ describe('a live game', needs('postgres', 'nginx', 'caddy'), () => {
     return () => stack.disposeAsync();
   });
 
-  it.each([
+  const alone = [
     ['nginx', [nginx], false],
     ['Caddy', [caddy], false],
+  ];
+
+  it.each([
+    ...repetitions([], alone),
     ['Caddy in front of nginx', [nginx, caddy], false],
     // The first nginx removes the header that turns buffering off.
     ['two nginx in a row', [nginx, nginx], true],

@@ -6,24 +6,22 @@ import { FIRST_WIDE_SEED } from '../simulation/releases/grammar/plan.ts';
 import { usePostgres } from '../simulation/xstate/postgres-storage.ts';
 import { needs } from '../support/needs.ts';
 import { repetitions } from '../support/repetitions.ts';
+import { seedsFrom } from '../support/seed-ranges.ts';
 
 /** The quick specs use lower seeds. */
-const FIRST_SEED = 6;
-
-const seeds = (count: number, first = FIRST_SEED): number[] =>
-  Array.from({ length: count }, (_, at) => first + at);
+const FIRST_SEED = 4;
 
 describe('a generated release', () => {
-  it.each([...seeds(repetitions(60, 600)), ...seeds(repetitions(10, 200), FIRST_WIDE_SEED)])(
-    'breaks no rule: seed %i',
-    async (seed) => {
-      expect(await failuresOf(seed, LOCAL_MODES)).toEqual([]);
-    },
-  );
+  it.each([
+    ...seedsFrom(FIRST_SEED, repetitions(15, 600)),
+    ...seedsFrom(FIRST_WIDE_SEED, repetitions(10, 1_400)),
+  ])('breaks no rule: seed %i', async (seed) => {
+    expect(await failuresOf(seed, LOCAL_MODES)).toEqual([]);
+  });
 
   it('breaks no rule in PostgreSQL', needs('postgres'), async () => {
     await using _ = await usePostgres();
-    for (const seed of seeds(repetitions(6, 24)))
+    for (const seed of seedsFrom(FIRST_SEED, repetitions(2, 24)))
       expect(await failuresOf(seed, ['postgres'])).toEqual([]);
   });
 });

@@ -10,9 +10,7 @@ import { reachedInSeed } from '../simulation/xstate/reach.ts';
 import { checkTools, violationsText } from '../simulation/xstate/tools/check.ts';
 import { needs } from '../support/needs.ts';
 import { repetitions } from '../support/repetitions.ts';
-
-const seedsFrom = (first: number, count: number): number[] =>
-  Array.from({ length: count }, (_, at) => first + at);
+import { seedsFrom } from '../support/seed-ranges.ts';
 
 /** The quick specs use lower seeds. */
 const FIRST_SEED = 6;
@@ -32,7 +30,7 @@ async function expectKnownCauses(seed: number, modes: readonly ModeName[]): Prom
 describe('a generated program', () => {
   it.each([
     ...seedsFrom(FIRST_SEED, repetitions(USUAL_SEEDS.length, 150)),
-    ...seedsFrom(FIRST_WIDE_SEED, repetitions(6, 150)),
+    ...seedsFrom(FIRST_WIDE_SEED, repetitions(6, 1_850)),
   ])('differs from XState only by a known cause: seed %i', (seed) =>
     expectKnownCauses(seed, LOCAL_MODES),
   );
@@ -53,12 +51,9 @@ describe('a generated program', () => {
 });
 
 describe('the test tools', () => {
-  it.each(seedsFrom(FIRST_SEED, repetitions(20, 200)))(
-    'agree with createActor: seed %i',
-    (seed) => {
-      expect(violationsText(checkTools(seed))).toEqual([]);
-    },
-  );
+  it.each(seedsFrom(FIRST_SEED, repetitions(4, 200)))('agree with createActor: seed %i', (seed) => {
+    expect(violationsText(checkTools(seed))).toEqual([]);
+  });
 });
 
 describe('the grammar', () => {

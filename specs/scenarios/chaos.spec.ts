@@ -20,7 +20,8 @@ const INVOLVED: readonly [Activity, RegExp, ...string[]][] = [
 const isBackgroundTask = (name: string): boolean => /^mesh\/background\/(?!jobs)/.test(name);
 
 describe.each(SEEDS)('with seed %i, a mesh survives', (seed) => {
-  it('a crash of each actor and supervisor in turn', async () => {
+  // runtime/mesh/chaos.spec.ts crashes some of them, and the next spec crashes those of the Coordinator.
+  it('a crash of each actor and supervisor in turn', NIGHTLY, async () => {
     await using world = await chaosWorld({ coordinator: 'built-in', nodes: 1, seed });
     await world.crashInTurn(world.names.filter(isBackgroundTask));
     for (const name of world.names) if (!isBackgroundTask(name)) await world.crash(name);

@@ -12,6 +12,7 @@ import { ROOT, builtPackage } from '../support/built-package.ts';
 import { blocksOf } from '../support/docs/markdown.ts';
 import { mesh, startMeshCommand } from '../support/mesh/command.ts';
 import { needs } from '../support/needs.ts';
+import { NIGHTLY } from '../support/repetitions.ts';
 import { minimalEnv } from '../support/run-folder.ts';
 import { scratch, type Scratch } from '../support/scratch.ts';
 import { tmpfs } from '../support/tmpfs.ts';
@@ -108,7 +109,8 @@ describe('the manual', () => {
 });
 
 describe('journal backup', () => {
-  it('copies a large journal under heavy writes, and survives being killed', async () => {
+  // The spec of the manual also backs up a running program.
+  it('copies a large journal under heavy writes, and survives being killed', NIGHTLY, async () => {
     using dir = scratch();
     const journal = dir.file('shop');
     await using program = startProgram(journal);

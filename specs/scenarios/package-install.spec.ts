@@ -170,7 +170,8 @@ describe('the repository', { ...registry, tags: ['nightly'] }, () => {
   });
 });
 
-describe('a fresh clone', registry, () => {
+// readme/first-run.spec.ts also runs `npm start`, and agent-service.spec.ts runs the example.
+describe('a fresh clone', { ...registry, ...NIGHTLY }, () => {
   let folder, clone, env;
   beforeAll(async () => {
     folder = project();
@@ -223,17 +224,13 @@ describe('a fresh clone', registry, () => {
   });
 
   // The specs above install and run a file that was packed from this checkout.
-  it(
-    'packs a file that works as a command and as a library, and changes no tracked file',
-    NIGHTLY,
-    async () => {
-      const run = execa({ cwd: clone, env, extendEnv: false });
-      await run`npm install ${QUIET}`;
-      const { stdout: name } = await run`npm pack --silent --pack-destination ${folder.path}`;
-      expect((await run`git status --porcelain`).stdout).toBe('');
-      await execa('npm', ['install', ...QUIET, folder.file(name)], { cwd: folder.path });
-      await useLibrary(folder);
-      await runMesh(folder, folder.file('node_modules/.bin/mesh'));
-    },
-  );
+  it('packs a file that works as a command and as a library, and changes no tracked file', async () => {
+    const run = execa({ cwd: clone, env, extendEnv: false });
+    await run`npm install ${QUIET}`;
+    const { stdout: name } = await run`npm pack --silent --pack-destination ${folder.path}`;
+    expect((await run`git status --porcelain`).stdout).toBe('');
+    await execa('npm', ['install', ...QUIET, folder.file(name)], { cwd: folder.path });
+    await useLibrary(folder);
+    await runMesh(folder, folder.file('node_modules/.bin/mesh'));
+  });
 });

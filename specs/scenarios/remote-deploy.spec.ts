@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { EXIT } from '../../runtime/cli/exit-code.ts';
 import { startMeshCommand } from '../support/mesh/command.ts';
+import { NIGHTLY } from '../support/repetitions.ts';
 import { seeded } from '../support/seeded.ts';
 import { needsSshd, startSshServer, type SshServer } from '../support/ssh-server.ts';
 import { eventually, nextOutput, until } from '../support/until.ts';
@@ -91,7 +92,8 @@ describe('mesh --host', needsSshd, () => {
     }
   });
 
-  it('uploads local files, and downloads the files that a command writes', async () => {
+  // ssh-clients.spec.ts also sends a secret and downloads data.
+  it('uploads local files, and downloads the files that a command writes', NIGHTLY, async () => {
     put('password.txt', 'hunter2\n');
     await ok('--host=server', 'secret', 'set', 'shop', 'PASSWORD', '--from-file', 'password.txt');
     put('.env', 'REGION=eu\n');

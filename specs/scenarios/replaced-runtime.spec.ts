@@ -19,7 +19,7 @@ import { processesOf } from '../support/mesh/processes-of.ts';
 import { http2Load, socketLoad, steadyLoad } from '../support/mesh/steady-load.ts';
 import { deploymentOf, meshWorld, type MeshWorld } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
-import { repetitions } from '../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 import { eventually, until } from '../support/until.ts';
 
 const SERVICE = fileURLToPath(
@@ -193,28 +193,33 @@ describe('mesh upgrade', () => {
     expect(await end(child, 'SIGTERM')).toBe(0);
   });
 
-  it('fails no request when a new runtime exits before it serves', needs('openssl'), async () => {
-    await using world = await meshWorld();
-    const ports = await configure(world);
-    const at = { cwd: world.file('.') };
-    const child = await up(at);
-    const control = connectControl(world.home);
-    await switchVersion(world, control, '1.0.0');
-    const before = await instancesOf(control);
-    // The one that goes on has replaced another one itself.
-    expect(await mesh(['upgrade'], at)).toMatchObject({ exitCode: 0 });
-    const { pid } = await control.info();
-    const loads = LOADS.map((start) => start(ports));
-    await failToUpgrade(world, control);
-    expect(await control.info()).toMatchObject({ pid });
-    const results = await Promise.all(loads.map(async (load) => load.stop()));
-    expect(results.flatMap(({ failures }) => failures)).toEqual([]);
-    expect(await mesh(['upgrade'], at)).toMatchObject({ exitCode: 0 });
-    await eventually(async () => expect(await instancesOf(control)).toEqual(before));
-    const answer = await fetch(`http://127.0.0.1:${ports.own}/hello/`);
-    expect(await answer.text()).toBe('1.0.0\n');
-    expect(await end(child, 'SIGTERM')).toBe(0);
-  });
+  // The specs above also keep the old runtime after the new one has failed.
+  it(
+    'fails no request when a new runtime exits before it serves',
+    { ...needs('openssl'), ...NIGHTLY },
+    async () => {
+      await using world = await meshWorld();
+      const ports = await configure(world);
+      const at = { cwd: world.file('.') };
+      const child = await up(at);
+      const control = connectControl(world.home);
+      await switchVersion(world, control, '1.0.0');
+      const before = await instancesOf(control);
+      // The one that goes on has replaced another one itself.
+      expect(await mesh(['upgrade'], at)).toMatchObject({ exitCode: 0 });
+      const { pid } = await control.info();
+      const loads = LOADS.map((start) => start(ports));
+      await failToUpgrade(world, control);
+      expect(await control.info()).toMatchObject({ pid });
+      const results = await Promise.all(loads.map(async (load) => load.stop()));
+      expect(results.flatMap(({ failures }) => failures)).toEqual([]);
+      expect(await mesh(['upgrade'], at)).toMatchObject({ exitCode: 0 });
+      await eventually(async () => expect(await instancesOf(control)).toEqual(before));
+      const answer = await fetch(`http://127.0.0.1:${ports.own}/hello/`);
+      expect(await answer.text()).toBe('1.0.0\n');
+      expect(await end(child, 'SIGTERM')).toBe(0);
+    },
+  );
 
   it('fails no new connection to a service address', async () => {
     await using world = await meshWorld();

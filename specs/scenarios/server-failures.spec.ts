@@ -144,7 +144,8 @@ describe('a mesh on three servers, when', need, () => {
     },
   );
 
-  it('all lose power and only one returns: it runs its previous instances', async () => {
+  // The spec with a partition also isolates a server, and servers.spec.ts restarts all servers.
+  it('all lose power and only one returns: it runs its previous instances', NIGHTLY, async () => {
     await spread(alpha);
     for (const server of lab.machines) server.kill('');
     await alpha.up('up');
@@ -179,7 +180,8 @@ describe('a mesh on three servers, when', need, () => {
     });
   });
 
-  it('one is renamed: its instances keep running under the new name', async () => {
+  // compat/commands.long.spec.ts also renames a server.
+  it('one is renamed: its instances keep running under the new name', NIGHTLY, async () => {
     await spread(alpha);
     const { pid } = instancesOn(beta, 'hello').find(({ node }) => node === 'beta');
     expect(() => alpha.mesh('node', 'rename', 'beta', 'gamma')).toThrow('MESH_ERR_MACHINE_NAME');

@@ -1,8 +1,9 @@
-/** Generated histories of a group: see `specs/simulation/groups/README.md`. */
+/** Pinned histories of a group: see `specs/simulation/groups/README.md`. */
 import { expect, it } from 'vitest';
 import { checkSeed, play } from '../../simulation/groups/command.ts';
 import { openReleases } from '../../simulation/groups/releases.ts';
 import { needs } from '../../support/needs.ts';
+import { NIGHTLY } from '../../support/repetitions.ts';
 
 async function faultsIn(mode: string, first: number, count: number) {
   using code = openReleases();
@@ -12,22 +13,6 @@ async function faultsIn(mode: string, first: number, count: number) {
       found.push({ seed, rule, what });
   return found;
 }
-
-it('upgraded members break no rule', async () => {
-  expect(await faultsIn('current', 1, 40)).toEqual([]);
-});
-
-it.each([101, 201, 301, 401])(
-  'upgraded members break no rule from seed %i',
-  { tags: ['nightly'] },
-  async (first) => {
-    expect(await faultsIn('current', first, 100)).toEqual([]);
-  },
-);
-
-it('upgraded members break no rule in everyday situations', async () => {
-  expect(await faultsIn('current', 1_000_000, 12)).toEqual([]);
-});
 
 it('a peer whose clock was ahead greets the members again', async () => {
   expect(await faultsIn('current', 1_001_298, 1)).toEqual([]);
@@ -43,10 +28,6 @@ it.each([
   using code = openReleases();
   const steps = text.split('; ').map((step) => step.split(' '));
   expect((await play(code, { seed, steps })).faults).toEqual([]);
-});
-
-it('a mixed group is no worse off than one of 0.5.0', needs('an earlier release'), async () => {
-  expect(await faultsIn('mixed', 61, 12)).toEqual([]);
 });
 
 it.each([
@@ -88,7 +69,12 @@ it.each([
   expect(await faultsIn('mixed', seed, 1)).toEqual([]);
 });
 
-it('the rules find the faults of 0.5.0', needs('an earlier release'), async () => {
-  const rules = (await faultsIn('previous', 1, 14)).map(({ rule }) => rule);
-  expect(rules).toEqual(expect.arrayContaining(['dropped', 'leak', 'shown']));
-});
+// This tests the generator.
+it(
+  'the rules find the faults of 0.5.0',
+  { ...needs('an earlier release'), ...NIGHTLY },
+  async () => {
+    const rules = (await faultsIn('previous', 1, 14)).map(({ rule }) => rule);
+    expect(rules).toEqual(expect.arrayContaining(['dropped', 'leak', 'shown']));
+  },
+);

@@ -5,15 +5,17 @@ import { checkRepairedActor } from '../../simulation/operators/repaired-actor.ts
 import { FAILURES, checkFailure } from '../../simulation/operators/stuck-actors.ts';
 import { usePostgres } from '../../simulation/xstate/postgres-storage.ts';
 import { needs } from '../../support/needs.ts';
-import { repetitions } from '../../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../../support/repetitions.ts';
+import { partsOf, seedsFrom } from '../../support/seed-ranges.ts';
 
-/** The quick specs use lower seeds. The first hundred from here reach every situation. */
+/** The quick specs use lower seeds. */
 const FIRST_SEED = 1201;
+const SEEDS_PER_TEST = 25;
 
 /** Resolves with the situations that the seeds have reached. */
-async function runSeeds(count, database) {
+async function runSeeds({ firstSeed = FIRST_SEED, seeds }, database) {
   const situations = new Set();
-  for (let seed = FIRST_SEED; seed < FIRST_SEED + count; seed++) {
+  for (const seed of seedsFrom(firstSeed, seeds)) {
     const { violation, trace, reached } = await runOperatorSeed(seed, database);
     expect(violation, [`seed ${seed}`, ...trace].join('\n')).toBeUndefined();
     for (const situation of reached) situations.add(situation);
@@ -21,8 +23,14 @@ async function runSeeds(count, database) {
   return [...situations].sort();
 }
 
-it('generated histories break no rule in SQLite, and reach every situation', async () => {
-  expect(await runSeeds(repetitions(100, 1000), 'sqlite')).toEqual([
+it.each(partsOf(FIRST_SEED, repetitions(25, 2_000), SEEDS_PER_TEST))(
+  'generated histories break no rule in SQLite: $seeds seeds from $firstSeed',
+  (part) => runSeeds(part, 'sqlite'),
+);
+
+// This tests the generator.
+it('generated histories reach every situation', NIGHTLY, async () => {
+  expect(await runSeeds({ seeds: 100 }, 'sqlite')).toEqual([
     'a finished actor that is paused',
     'a key with special characters',
     'a neighbouring supervisor',
@@ -52,8 +60,14 @@ describe('in PostgreSQL', needs('postgres'), () => {
     return () => server[Symbol.asyncDispose]();
   });
 
-  it('generated histories break no rule', async () => {
-    expect(await runSeeds(repetitions(20, 200), 'postgres')).toContain('an older parent state');
+  it.each(partsOf(FIRST_SEED, repetitions(5, 200), SEEDS_PER_TEST))(
+    'generated histories break no rule: $seeds seeds from $firstSeed',
+    (part) => runSeeds(part, 'postgres'),
+  );
+
+  // This tests the generator.
+  it('generated histories reach an older parent state', NIGHTLY, async () => {
+    expect(await runSeeds({ seeds: 20 }, 'postgres')).toContain('an older parent state');
   });
 
   it('a repair keeps the promised retention of a finished actor', async () => {

@@ -10,16 +10,18 @@ import { officeFiles } from '../../support/apps/office.ts';
 import { blocksOf } from '../../support/docs/markdown.ts';
 import { deploymentOf, meshWorld } from '../../support/mesh/world.ts';
 import { projectFile } from '../../support/month/apps.ts';
+import { repetitions } from '../../support/repetitions.ts';
 import { put } from '../../support/scratch.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 
+const IN_MANUAL = globSync(['README.md', 'docs/*.md'], { cwd: ROOT }).flatMap((page) =>
+  blocksOf(readFileSync(join(ROOT, page), 'utf8'))
+    .filter(({ text }) => /^\[apps\.[\w-]+\]/m.test(text))
+    .map(({ text }) => [page, () => text] as const),
+);
 const EXAMPLES = [
-  ...globSync(['README.md', 'docs/*.md'], { cwd: ROOT }).flatMap((page) =>
-    blocksOf(readFileSync(join(ROOT, page), 'utf8'))
-      .filter(({ text }) => /^\[apps\.[\w-]+\]/m.test(text))
-      .map(({ text }) => [page, () => text] as const),
-  ),
+  ...IN_MANUAL,
   ['the office', () => officeFiles('1', 1)['apps.toml']] as const,
   ['the month', () => projectFile('')] as const,
 ];
@@ -70,33 +72,36 @@ async function projectWorld() {
   };
 }
 
-it.each(EXAMPLES)('no short name leads out of either copy of %s', async (_, read) => {
-  await using world = await projectWorld();
-  const example = read();
-  await world.apply(copyOf(example, 'live', ''));
-  await world.apply(copyOf(example, 'staging', 'staging-'));
+it.each(repetitions(IN_MANUAL, EXAMPLES))(
+  'no short name leads out of either copy of %s',
+  async (_, read) => {
+    await using world = await projectWorld();
+    const example = read();
+    await world.apply(copyOf(example, 'live', ''));
+    await world.apply(copyOf(example, 'staging', 'staging-'));
 
-  const apps = (await world.mesh.apps()).map(({ app }) => app);
-  const full = await world.environmentOf(apps.find((app) => !app.startsWith('staging-')));
-  const names = Object.keys(full).filter((name) => /^MESH_SERVICE_(?!STAGING_)/.test(name));
-  const inStaging = (name: string) => name.replace('SERVICE_', 'SERVICE_STAGING_');
-  expect(names).toContain(serviceVariable(Object.keys(parse(example).apps)[0]));
-  expect(new Set(names.flatMap((name) => [full[name], full[inStaging(name)]])).size).toBe(
-    2 * names.length,
-  );
+    const apps = (await world.mesh.apps()).map(({ app }) => app);
+    const full = await world.environmentOf(apps.find((app) => !app.startsWith('staging-')));
+    const names = Object.keys(full).filter((name) => /^MESH_SERVICE_(?!STAGING_)/.test(name));
+    const inStaging = (name: string) => name.replace('SERVICE_', 'SERVICE_STAGING_');
+    expect(names).toContain(serviceVariable(Object.keys(parse(example).apps)[0]));
+    expect(new Set(names.flatMap((name) => [full[name], full[inStaging(name)]])).size).toBe(
+      2 * names.length,
+    );
 
-  for (const app of apps) {
-    const own = (name: string) => full[app.startsWith('staging-') ? inStaging(name) : name];
-    const env = await world.environmentOf(app);
-    // The release command runs before the project's later apps exist.
-    const early = world.released.get(app.replace(/-console$/, ''));
-    for (const name of names) {
-      expect(env[name], `${name} in ${app}`).toBe(own(name));
-      expect(env[inStaging(name)], `${name} in ${app}`).toBe(full[inStaging(name)]);
-      expect([own(name), undefined], `${name} in the release of ${app}`).toContain(early[name]);
+    for (const app of apps) {
+      const own = (name: string) => full[app.startsWith('staging-') ? inStaging(name) : name];
+      const env = await world.environmentOf(app);
+      // The release command runs before the project's later apps exist.
+      const early = world.released.get(app.replace(/-console$/, ''));
+      for (const name of names) {
+        expect(env[name], `${name} in ${app}`).toBe(own(name));
+        expect(env[inStaging(name)], `${name} in ${app}`).toBe(full[inStaging(name)]);
+        expect([own(name), undefined], `${name} in the release of ${app}`).toContain(early[name]);
+      }
     }
-  }
-});
+  },
+);
 
 const table = (app: string, lines = '') =>
   `[apps.${app}]\nsource = "code"\ninstances = 0\n${lines}\n`;

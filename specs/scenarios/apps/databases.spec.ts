@@ -162,18 +162,22 @@ describe('mesh db add', () => {
 });
 
 describe('a compose file with a web app, PostgreSQL and Redis', () => {
-  it('loses no request in a redeployment, and no row in a restore', ALL_TOOLS, async () => {
-    await using world = await commandWorld();
-    const stored: number[] = [];
-    const failed: string[] = [];
-    let saved: number[];
-    {
-      await using registry = await startRegistry(world.file('registry'));
-      registry.push(await postgresImage(world.file('postgres')), 'postgres:15');
-      registry.push(await keyValueImage(world.file('redis')), 'redis:7');
-      const shop = await shopImage(world.file('shop'));
-      for (const tag of [1, 2]) registry.push(shop, `shop:${tag}`);
-      const compose = `name: shop
+  // images.spec.ts also replaces and restores an image, and compose-scripts.spec.ts applies a converted project.
+  it(
+    'loses no request in a redeployment, and no row in a restore',
+    { ...ALL_TOOLS, ...NIGHTLY },
+    async () => {
+      await using world = await commandWorld();
+      const stored: number[] = [];
+      const failed: string[] = [];
+      let saved: number[];
+      {
+        await using registry = await startRegistry(world.file('registry'));
+        registry.push(await postgresImage(world.file('postgres')), 'postgres:15');
+        registry.push(await keyValueImage(world.file('redis')), 'redis:7');
+        const shop = await shopImage(world.file('shop'));
+        for (const tag of [1, 2]) registry.push(shop, `shop:${tag}`);
+        const compose = `name: shop
 services:
   web:
     image: ${registry.host}/shop:\${TAG}
@@ -192,52 +196,55 @@ services:
     image: ${registry.host}/redis:7
     command: --appendonly yes --requirepass \${DB_PASSWORD}
 volumes: { rows: }`;
-      const apply = async (tag) => {
-        world.put('.', { 'compose.yaml': compose, '.env': `TAG=${tag}\nDB_PASSWORD=swordfish` });
-        const draft = await world.ok('convert compose.yaml');
-        expect(draft).not.toContain('swordfish');
-        world.put('.', { 'apps.toml': draft });
-        return JSON.parse(await world.ok('apply --json')).apps;
-      };
-      await apply(1);
+        const apply = async (tag) => {
+          world.put('.', { 'compose.yaml': compose, '.env': `TAG=${tag}\nDB_PASSWORD=swordfish` });
+          const draft = await world.ok('convert compose.yaml');
+          expect(draft).not.toContain('swordfish');
+          world.put('.', { 'apps.toml': draft });
+          return JSON.parse(await world.ok('apply --json')).apps;
+        };
+        await apply(1);
 
-      const versions = new Set();
-      const ending = new AbortController();
-      let count = 0;
-      const load = Array.from({ length: repetitions(1, 3) }, async () => {
-        while (!ending.signal.aborted) {
-          const number = count++;
-          const answer = await world.ask('shop-web', `/?${number}`, '').catch(String);
-          if (/^v\d$/.test(answer)) stored.push(number);
-          else failed.push(answer);
-          versions.add(answer);
-          await pace();
+        const versions = new Set();
+        const ending = new AbortController();
+        let count = 0;
+        const load = Array.from({ length: repetitions(1, 3) }, async () => {
+          while (!ending.signal.aborted) {
+            const number = count++;
+            const answer = await world.ask('shop-web', `/?${number}`, '').catch(String);
+            if (/^v\d$/.test(answer)) stored.push(number);
+            else failed.push(answer);
+            versions.add(answer);
+            await pace();
+          }
+        });
+        try {
+          const changed = (await apply(2)).filter(({ changes }) => changes.length > 0);
+          expect(changed.map(({ app }) => app)).toEqual(['shop-web']);
+          await until(() => stored.length > 10 && versions.has('v2'), 'writes to the new version');
+          saved = [...stored];
+          await world.ok('backup ./backups');
+        } finally {
+          ending.abort();
+          await Promise.all(load);
         }
-      });
-      try {
-        const changed = (await apply(2)).filter(({ changes }) => changes.length > 0);
-        expect(changed.map(({ app }) => app)).toEqual(['shop-web']);
-        await until(() => stored.length > 10 && versions.has('v2'), 'writes to the new version');
-        saved = [...stored];
-        await world.ok('backup ./backups');
-      } finally {
-        ending.abort();
-        await Promise.all(load);
+        expect([failed, [...versions]]).toEqual([[], ['v1', 'v2']]);
       }
-      expect([failed, [...versions]]).toEqual([[], ['v1', 'v2']]);
-    }
 
-    // The registry and the first server are gone.
-    await world.mesh().stop();
-    await using empty = await commandWorld();
-    await empty.mesh().stop();
-    await empty.ok(`restore ${world.file('backups')}`);
-    await empty.restart();
-    await until(async () => (await empty.ask('shop-web', '/rows')).includes('\n'));
-    const lists = (await empty.ask('shop-web', '/rows')).split('\n').map((line) => line.split(' '));
-    expect(lists).toHaveLength(2);
-    for (const rows of lists)
-      expect(saved.filter((number) => !rows.includes(String(number)))).toEqual([]);
-    expect(await empty.ask('shop-web', '/?0', '')).toBe('v2');
-  });
+      // The registry and the first server are gone.
+      await world.mesh().stop();
+      await using empty = await commandWorld();
+      await empty.mesh().stop();
+      await empty.ok(`restore ${world.file('backups')}`);
+      await empty.restart();
+      await until(async () => (await empty.ask('shop-web', '/rows')).includes('\n'));
+      const lists = (await empty.ask('shop-web', '/rows'))
+        .split('\n')
+        .map((line) => line.split(' '));
+      expect(lists).toHaveLength(2);
+      for (const rows of lists)
+        expect(saved.filter((number) => !rows.includes(String(number)))).toEqual([]);
+      expect(await empty.ask('shop-web', '/?0', '')).toBe('v2');
+    },
+  );
 });

@@ -26,6 +26,7 @@ import { MESH_MAIN, end, mesh as command, meshUp } from '../../support/mesh/comm
 import { openLab } from '../../support/mesh/lab.ts';
 import { steadyLoad } from '../../support/mesh/steady-load.ts';
 import { needs } from '../../support/needs.ts';
+import { NIGHTLY } from '../../support/repetitions.ts';
 import { put } from '../../support/scratch.ts';
 import { needsSshd, startSshServer } from '../../support/ssh-server.ts';
 import { until } from '../../support/until.ts';
@@ -727,26 +728,31 @@ describe('an image', NEEDS_IMAGES, () => {
     await until(async () => (await second.ask('db', state)) === '8000 row 70', 'the restored app');
   });
 
-  it('moves to another server with its owners', needs('ip', 'etcd', 'curl'), async () => {
-    await using lab = openLab(2);
-    const [alpha, beta] = lab.machines;
-    fs.chmodSync(lab.folder, 0o711);
-    await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
-    const { invitation } = await connectControl(alpha.home).invite();
-    await beta.up('up', '--join', invitation, '--name', 'beta');
-    alpha.mesh('run', 'db', await build({ config: VOLUME }));
-    const run = (code: string) => alpha.feed('', 'exec', 'db', '--', 'perl', '-e', code);
-    await run('mkdir "/data/a", 0700; chown 70, 70, "/data/a"');
-    alpha.mesh('data', 'move', 'db', 'beta');
-    expect(await run('print $ENV{MESH_NODE}, " ", (stat "/data/a")[4]')).toBe('beta 70');
-    await until(() => alpha.get('/db/').includes('hello'), 'the app on the other server');
-    // The lab kills only the processes in its own network namespaces.
-    alpha.mesh('stop', 'db');
-    await until(
-      () => spawnSync('pgrep', ['-f', `^runc --root ${lab.folder}/`]).status === 1,
-      'runc to exit',
-    );
-  });
+  // servers.spec.ts also moves data, and an export and an import above keep the owners.
+  it(
+    'moves to another server with its owners',
+    { ...needs('ip', 'etcd', 'curl'), ...NIGHTLY },
+    async () => {
+      await using lab = openLab(2);
+      const [alpha, beta] = lab.machines;
+      fs.chmodSync(lab.folder, 0o711);
+      await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
+      const { invitation } = await connectControl(alpha.home).invite();
+      await beta.up('up', '--join', invitation, '--name', 'beta');
+      alpha.mesh('run', 'db', await build({ config: VOLUME }));
+      const run = (code: string) => alpha.feed('', 'exec', 'db', '--', 'perl', '-e', code);
+      await run('mkdir "/data/a", 0700; chown 70, 70, "/data/a"');
+      alpha.mesh('data', 'move', 'db', 'beta');
+      expect(await run('print $ENV{MESH_NODE}, " ", (stat "/data/a")[4]')).toBe('beta 70');
+      await until(() => alpha.get('/db/').includes('hello'), 'the app on the other server');
+      // The lab kills only the processes in its own network namespaces.
+      alpha.mesh('stop', 'db');
+      await until(
+        () => spawnSync('pgrep', ['-f', `^runc --root ${lab.folder}/`]).status === 1,
+        'runc to exit',
+      );
+    },
+  );
 
   it('is fetched on the laptop and sent with --host', needsSshd, async () => {
     await using server = await startSshServer();

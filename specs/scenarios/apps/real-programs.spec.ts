@@ -12,6 +12,7 @@ import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
 import { postgresImage, shellImage } from '../../support/debian-images.ts';
 import { needs } from '../../support/needs.ts';
 import { pace } from '../../support/pace.ts';
+import { repetitions } from '../../support/repetitions.ts';
 
 /** 20 MB in lines, so that they are also rows of a table. */
 const LARGE = randomBytes(10e6)
@@ -94,6 +95,8 @@ const TOOLS = needs(
   'postgres',
 );
 
+const FORMS = ['folder', 'image'];
+
 describe('a real program', TOOLS, () => {
   let world: AppWorld;
   let pool: ReturnType<typeof createWorkerPool>;
@@ -135,11 +138,11 @@ describe('a real program', TOOLS, () => {
     return deployFolder(target, source);
   }
 
+  // The programs take turns with the two forms. Only the nightly proof runs each program in both.
   it.each(
-    Object.keys(PROGRAMS).flatMap((name) => [
-      [name, 'folder'],
-      [name, 'image'],
-    ]),
+    Object.keys(PROGRAMS).flatMap((name, at) =>
+      repetitions([FORMS[at % FORMS.length]], FORMS).map((form) => [name, form]),
+    ),
   )(
     'takes 20 MB, is updated under traffic, and returns them: %s from its %s',
     async (name, form) => {

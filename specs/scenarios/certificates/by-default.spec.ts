@@ -4,6 +4,7 @@ import { connect } from 'node:tls';
 import { describe, expect, it } from 'vitest';
 import { SERVES_TLS, shownAt, shownIn, upWorld } from '../../support/certificates/up-world.ts';
 import { needs } from '../../support/needs.ts';
+import { repetitions } from '../../support/repetitions.ts';
 import { until } from '../../support/until.ts';
 
 const HOUR_MS = 3_600_000;
@@ -43,6 +44,8 @@ const askWith = ({ address, ...files }) =>
     socket.on('data', (data) => (output += data)).on('close', () => resolve(output));
     socket.on('error', (error) => resolve(error.code)).write('GET / HTTP/1.0\r\n\r\n');
   });
+
+const DAYS = repetitions(5, 31);
 
 describe('certificates by default', () => {
   it(
@@ -100,7 +103,7 @@ wsgi.make_server("127.0.0.1", int(os.environ["PORT"]), app).serve_forever()
     },
   );
 
-  it('are never served expired during a simulated month', needs('faketime'), async () => {
+  it(`are never served expired during ${DAYS} simulated days`, needs('faketime'), async () => {
     await using world = await upWorld({ hasClock: true });
     const files = { 'server.js': RELOADING };
     await world.run('told', files, { ...SERVES_TLS, onRenewal: { signal: 'SIGHUP' } });
@@ -127,7 +130,7 @@ wsgi.make_server("127.0.0.1", int(os.environ["PORT"]), app).serve_forever()
     };
     const isEdgeCurrent = async () => (await world.get('/told/')) === 'ok';
 
-    const endMs = world.now() + 31 * 24 * HOUR_MS;
+    const endMs = world.now() + DAYS * 24 * HOUR_MS;
     world.advance(23 * HOUR_MS);
     await until(() => isCurrent('deaf'), 'what reads its files once was restarted');
     expect((await world.control.history('deaf'))[0]).toMatchObject({ generation: 2 });

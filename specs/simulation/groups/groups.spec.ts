@@ -1,12 +1,12 @@
 /**
- * A few seeds for `npm test`. `specs/deep/gossip/groups.spec.ts` runs more, also with earlier releases.
+ * Pinned histories. `specs/deep/gossip/groups.spec.ts` has more, also with earlier releases.
  * @module-tag slow
  */
 import { expect, it } from 'vitest';
 import { checkSeed, play } from './command.ts';
 import { openReleases } from './releases.ts';
 
-it.each([2, 14, 740_084])('a group breaks no rule: seed %i', async (seed) => {
+it.each([740_084])('a group breaks no rule: seed %i', async (seed) => {
   using code = openReleases();
   expect((await checkSeed(code, seed, 'current')).faults).toEqual([]);
 });

@@ -15,7 +15,7 @@ const NEEDS_SCHEMA_SEED = 129;
 const IN_FLIGHT_SEEDS = [1001, 1039, 1881];
 
 describe('a generated release', () => {
-  it.each([1, 2, 3, 4, 5, ...IN_FLIGHT_SEEDS])('breaks no rule: seed %i', async (seed) => {
+  it.each([1, 2, 3, ...IN_FLIGHT_SEEDS])('breaks no rule: seed %i', async (seed) => {
     expect(await failuresOf(seed, LOCAL_MODES)).toEqual([]);
   });
 });

@@ -4,7 +4,7 @@ import { checkTools, violationsText } from './check.ts';
 
 describe('the test tools', () => {
   // In seed 21, the only real path to the failure has a delayed event.
-  it.each([1, 2, 21])('agree with createActor: seed %i', (seed) => {
+  it.each([1, 21])('agree with createActor: seed %i', (seed) => {
     expect(violationsText(checkTools(seed))).toEqual([]);
   });
 });

@@ -5,6 +5,7 @@ import { asUser } from '../../../../../runtime/mesh/access/current-user.ts';
 import type { User } from '../../../../../runtime/mesh/access/permissions.ts';
 import { appWorld, type AppWorld } from '../../../../support/apps/app-world.ts';
 import { mesh } from '../../../../support/mesh/command.ts';
+import { repetitions } from '../../../../support/repetitions.ts';
 import { scratch } from '../../../../support/scratch.ts';
 import { until } from '../../../../support/until.ts';
 
@@ -171,8 +172,15 @@ const DEPLOYER: User = { name: 'dora', apps: ['shop', 'shop-mail'], may: 'deploy
 const runAs = (world: AppWorld, user: User | undefined, command: string) =>
   mesh(command.split(' ').slice(1), { cwd: world.file(''), ...(user && { env: asUser(user) }) });
 
+/** Only the nightly proof arranges the other situations. */
+const USUAL = [
+  'a crash loop after a reverted deployment',
+  'a Procfile process of a stopped app',
+  'a job whose last run failed',
+];
+
 describe('the advice of `mesh status`', () => {
-  it.each(Object.keys(SITUATIONS))('works for %s', async (name) => {
+  it.each(repetitions(USUAL, Object.keys(SITUATIONS)))('works for %s', async (name) => {
     const { app = 'shop', arrange, advice, state } = SITUATIONS[name];
     await using world = await appWorld();
     await arrange(world);
