@@ -3,14 +3,17 @@ import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { expect, it } from 'vitest';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { scratch } from '../support/scratch.ts';
 import { checkOut } from './releases.ts';
 
-it.each([
+const EARLIER = [
   ['0.2.0', '495ea170'],
   ['0.3.0', '0f76b489'],
   ['0.4.0', '9cba17ac'],
-])(
+];
+
+it.each(repetitions(EARLIER.slice(-1), EARLIER))(
   'exchanges messages and keys with %s through both relays',
   needs('an earlier release'),
   async (_, commit) => {

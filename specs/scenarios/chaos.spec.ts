@@ -19,9 +19,9 @@ const INVOLVED: readonly [Activity, RegExp, ...string[]][] = [
 /** These tasks restart independently, so one's crash cannot repair another. They share the checks that follow a crash. */
 const isBackgroundTask = (name: string): boolean => /^mesh\/background\/(?!jobs)/.test(name);
 
-describe.each(SEEDS)('with seed %i, a mesh survives', (seed) => {
-  // runtime/mesh/chaos.spec.ts crashes some of them, and the next spec crashes those of the Coordinator.
-  it('a crash of each actor and supervisor in turn', NIGHTLY, async () => {
+// runtime/mesh/chaos.spec.ts is the short version.
+describe.each(SEEDS)('with seed %i, a mesh survives', NIGHTLY, (seed) => {
+  it('a crash of each actor and supervisor in turn', async () => {
     await using world = await chaosWorld({ coordinator: 'built-in', nodes: 1, seed });
     await world.crashInTurn(world.names.filter(isBackgroundTask));
     for (const name of world.names) if (!isBackgroundTask(name)) await world.crash(name);
@@ -35,20 +35,15 @@ describe.each(SEEDS)('with seed %i, a mesh survives', (seed) => {
       await world.crashDuring('renewal', world.pick(names), world.pick(world.names));
   });
 
-  // runtime/mesh/chaos.spec.ts crashes one pair during a handshake.
-  it(
-    'random pairs of crashes, also during rollouts, renewals and handshakes',
-    NIGHTLY,
-    async () => {
-      await using world = await chaosWorld({ coordinator: 'built-in', nodes: 2, seed });
-      const any = (): string => world.pick(world.names);
-      for (let count = 0; count < PAIRS; count++) await world.crash(any(), any());
-      for (const [activity, pattern, ...shortLived] of INVOLVED) {
-        const involved = world.names.filter((name) => pattern.test(name));
-        for (const name of shortLived) await world.crashDuring(activity, name);
-        for (let count = 0; count < CRASHES_PER_ACTIVITY; count++)
-          await world.crashDuring(activity, world.pick(involved), any());
-      }
-    },
-  );
+  it('random pairs of crashes, also during rollouts, renewals and handshakes', async () => {
+    await using world = await chaosWorld({ coordinator: 'built-in', nodes: 2, seed });
+    const any = (): string => world.pick(world.names);
+    for (let count = 0; count < PAIRS; count++) await world.crash(any(), any());
+    for (const [activity, pattern, ...shortLived] of INVOLVED) {
+      const involved = world.names.filter((name) => pattern.test(name));
+      for (const name of shortLived) await world.crashDuring(activity, name);
+      for (let count = 0; count < CRASHES_PER_ACTIVITY; count++)
+        await world.crashDuring(activity, world.pick(involved), any());
+    }
+  });
 });

@@ -6,6 +6,7 @@ import { homePaths } from '../../../runtime/system/home.ts';
 import { RESERVE_BYTES } from '../../../runtime/system/space-reserve.ts';
 import { deploy, meshWorld } from '../../support/mesh/world.ts';
 import { needs } from '../../support/needs.ts';
+import { NIGHTLY } from '../../support/repetitions.ts';
 import { scratch } from '../../support/scratch.ts';
 import { fillDisk, tmpfs } from '../../support/tmpfs.ts';
 import { until } from '../../support/until.ts';
@@ -83,7 +84,8 @@ describe('a mesh on a full disk', needs('mount'), () => {
     expect((await mesh.status('shop')).instances).toMatchObject([{ pid }]);
   });
 
-  it('keeps its agent running while many slots cannot store their reports', async () => {
+  // The spec above and the month also fill a disk.
+  it('keeps its agent running while many slots cannot store their reports', NIGHTLY, async () => {
     await using world = await meshOnSmallDisk(16);
     const { mesh } = world;
     await world.fill();

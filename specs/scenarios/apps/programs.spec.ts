@@ -345,15 +345,17 @@ describe('a program that is deployed with one command', () => {
     process.kill(await world.pidOf(name), 'SIGKILL');
     await works(name, 'one');
 
+    // The mesh updates, adopts and stops all programs alike, so only the nightly proof continues with them all.
     const { control } = world.mesh();
+    if (repetitions(0, 1) === 0 && !['notes', 'postgres', 'gunicorn'].includes(name)) {
+      await control.stopApp(name);
+      return;
+    }
+
     const folder = world.file(await write(name, 'two'));
     await deployFolder({ ...control, home: world.file('.mesh'), pool }, { app: name, folder });
     await works(name, 'two');
-
-    // The mesh adopts and stops all programs alike, so only the nightly proof keeps them all.
-    if (repetitions(0, 1) === 1 || ['notes', 'postgres', 'gunicorn'].includes(name))
-      running.push(name);
-    else await control.stopApp(name);
+    running.push(name);
   });
 
   it.for(['SIGKILL', 'SIGTERM'])('works after the mesh got %s', async (signal, { skip }) => {
