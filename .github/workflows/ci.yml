@@ -14,7 +14,7 @@ jobs:
       matrix:
         job: ${{ fromJSON(github.event_name == 'schedule' && '["nightly", "bundle"]' || '["docs", "test", "scenarios 1/2", "scenarios 2/2", "month"]') }}
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: ${{ matrix.job == 'nightly' && 300 || 90 }}
     container:
       image: debian:12
       # The specs create network namespaces, mounts and systemd containers.
