@@ -1,9 +1,15 @@
 /** Overlapping commands on one and on three servers with etcd. `specs/simulation/README.md` has the rules. */
+import { it } from 'vitest';
+import { needs } from '../../support/needs.ts';
 import { repetitions } from '../../support/repetitions.ts';
-import { describeRanges } from './ranges.ts';
+import { expectNoBrokenRule, range } from './ranges.ts';
 
-describeRanges([
-  { mode: 'etcd', first: 1_001, count: repetitions(4, 300) },
-  { mode: 'servers', first: 2_001, count: repetitions(3, 200) },
-  { mode: 'mixed', first: 3_001, count: repetitions(3, 200) },
-]);
+it.each([
+  ...range('etcd', 1_001, repetitions(4, 300)),
+  ...range('servers', 2_001, repetitions(3, 200)),
+  ...range('mixed', 3_001, repetitions(3, 200)),
+])(
+  'overlapping commands break no rule in $mode: $seeds seeds from $firstSeed',
+  needs('git', 'an earlier release'),
+  (part) => expectNoBrokenRule(part),
+);

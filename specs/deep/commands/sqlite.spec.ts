@@ -1,9 +1,15 @@
 /** Overlapping commands on the SQLite fabric. `specs/simulation/README.md` has the rules. */
+import { it } from 'vitest';
+import { needs } from '../../support/needs.ts';
 import { repetitions } from '../../support/repetitions.ts';
-import { describeRanges } from './ranges.ts';
+import { expectNoBrokenRule, range } from './ranges.ts';
 
-describeRanges([
-  { mode: 'sqlite', first: 97_000, count: repetitions(4, 2_000) },
-  { mode: 'sqlite', first: 100_001, count: repetitions(4, 100) },
-  { mode: 'sqlite', first: 200_001, count: repetitions(4, 100) },
-]);
+it.each([
+  ...range('sqlite', 97_000, repetitions(4, 2_000)),
+  ...range('sqlite', 100_001, repetitions(4, 100)),
+  ...range('sqlite', 200_001, repetitions(4, 100)),
+])(
+  'overlapping commands break no rule in $mode: $seeds seeds from $firstSeed',
+  needs('git'),
+  (part) => expectNoBrokenRule(part),
+);
