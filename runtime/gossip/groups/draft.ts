@@ -45,8 +45,8 @@ const UNJOINED_ANSWER_BYTES_MAX = 16 * 1024;
 /** Up to this size, a message repeats the updates that its recipient has not confirmed. */
 const REPEATED_BYTES_MAX = 8 * 1024;
 
-/** A notice names this many of its sender's newest invitations. */
-const INVITATIONS_MAX = 16;
+/** The invitations of this peer that a notice names, and that a log remembers. */
+export const INVITATIONS_MAX = 16;
 
 type Details = Partial<Pick<SignedUpdate, 'restates' | 'generation' | 'atMs'>>;
 
@@ -265,8 +265,9 @@ export class GroupDraft {
   #post(key: string, kind: GroupMessage['kind']): void {
     const { state, log } = this;
     const { heads } = state;
-    // Anyone can make an invitation that names the members of another group, who would trust this peer's copy.
-    const isWithheld = log.status === 'invited' && log.heads[key] === undefined;
+    // A log that is not joined may name the members of another group, who would trust this peer's copy of it.
+    const isLeaving = this.#before.status === 'joined' && log.status === 'left';
+    const isWithheld = log.status !== 'joined' && !isLeaving && log.heads[key] === undefined;
     if (kind === 'request' && (isWithheld || !state.members.has(key))) {
       const formerKeys = heads.length === 0 ? formerKeysOf(this.parts.own) : undefined;
       return this.#seal(key, { kind, heads, updates: [], secrets: [], formerKeys });

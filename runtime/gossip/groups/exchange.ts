@@ -7,7 +7,7 @@ import { isRoot, type GroupUpdate } from '../../../machines/gossip/group-rule.ts
 import { MEMBERS_MAX } from '../peer/groups.ts';
 import type { OwnKeys } from '../signer.ts';
 import type { GroupLog } from '../store/group-store.ts';
-import { emptyLog, GroupDraft, type GroupParts } from './draft.ts';
+import { emptyLog, GroupDraft, INVITATIONS_MAX, type GroupParts } from './draft.ts';
 import { ownKeyIn, stateOf, type State } from './log.ts';
 import {
   hexOf,
@@ -186,6 +186,13 @@ function isAdmitted(before: State, merged: GroupLog['updates'], message: Receive
   return state?.members.has(message.from) === true && hasSeat(state, message, after);
 }
 
+/** The IDs of this peer's valid invitations in a log, and in the logs that it has replaced. */
+function invitationsIn(own: OwnKeys, log: GroupLog): string[] {
+  const seats = own.keys.flatMap(({ publicKey }) => stateOf(log).seatsOf(hexOf(publicKey)));
+  const ids = seats.filter(({ type }) => type === 'invite').map(({ id }) => id);
+  return [...new Set([...(log.formerInvitations ?? []), ...ids])].slice(0, INVITATIONS_MAX);
+}
+
 /** Returns false if the message is invalid or exceeds a limit. `logs` has the joined groups first. */
 export async function receive(
   parts: GroupParts,
@@ -252,17 +259,6 @@ async function take(
     return true;
   }
 
-  // Members take updates from whoever shows its invitation, so no second copy of the group may have that.
-  const isInOtherLog = (other: GroupLog): boolean => {
-    const stored = other === same || other.status === 'left' ? [] : other.updates;
-    return namesThisPeer(
-      own,
-      stored.filter(({ id }) => ids.has(id)),
-      'invite',
-    );
-  };
-  if (log.status !== 'joined' && news.length > 0 && logs.some(isInOtherLog)) return true;
-
   const merged = { updates: news.length > 0 ? [...log.updates, ...news] : log.updates };
   const isTrusted = isMember && log.status === 'joined';
   if (!isTrusted && sizeOf(log.status === 'joined' ? news : merged.updates) > bytesMax)
@@ -304,12 +300,23 @@ async function take(
     return true;
   }
 
+  // Members take updates from whoever shows its invitation. So a copy of the group that may lack an exclusion
+  // which this peer has heard of gets that invitation only from its author.
+  const replaced = isDropped && !isMember ? invitationsIn(own, log) : (log.formerInvitations ?? []);
+  const held = new Set([
+    ...replaced,
+    ...logs.flatMap((other) => (other === same ? [] : invitationsIn(own, other))),
+  ]);
+  const isMisplaced = ({ id, by }: SignedUpdate): boolean =>
+    held.has(id) && after.identityOf(by) !== after.identityOf(from);
+  if (!draft.isMember && (isDropped ? updates : news).some(isMisplaced)) return true;
+
   // A restored peer may know the sender only by a former key.
   const isSender = (key: string) => after.identityOf(key) === after.identityOf(from);
   if ([from, ...after.named].some((key) => isSender(key) && contacts.has(memberId(key))))
     draft.set({ isFromStranger: false });
   // A stored log only grows, so a shorter one replaces it.
-  if (isDropped) draft.set({ id: randomUUID() });
+  if (isDropped) draft.set({ id: randomUUID(), formerInvitations: replaced });
   merge(draft, message, updates);
   // If a former member's invitation ends before the join, the peer is out again, and its list of groups says so.
   const isTaken = logs.some((one) => one.name === name && one.status === 'joined');
@@ -371,11 +378,15 @@ function limitedStateOf(log: Pick<GroupLog, 'updates'>, stepsMax: number): State
   }
 }
 
-/** The logs that make room for a new invitation: those from strangers first, and then the oldest. */
+/** The logs that make room for a new invitation: those from strangers, then from the sender with the most, oldest first. */
 function evicted(logs: readonly GroupLog[]): string[] {
   const unjoined = logs.filter(({ status }) => status !== 'joined');
+  const shareOf = ({ heads }: GroupLog): number =>
+    unjoined.filter((other) => Object.keys(other.heads).some((key) => key in heads)).length;
   return unjoined
-    .toSorted((a, b) => Number(b.isFromStranger) - Number(a.isFromStranger))
+    .toSorted(
+      (a, b) => Number(b.isFromStranger) - Number(a.isFromStranger) || shareOf(b) - shareOf(a),
+    )
     .slice(0, Math.max(0, unjoined.length + 1 - UNJOINED_MAX))
     .map(({ id }) => id);
 }

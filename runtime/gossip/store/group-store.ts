@@ -25,6 +25,8 @@ export interface GroupLog {
   readonly heads: Readonly<Record<string, readonly string[]>>;
   /** This peer's heads in its last message to each member that has not written since. */
   readonly sent?: GroupLog['heads'];
+  /** The IDs of this peer's invitations in the logs that this one has replaced. */
+  readonly formerInvitations?: readonly string[];
   /** Parents first. Updates are only ever appended. */
   readonly updates: readonly SignedUpdate[];
 }

@@ -301,3 +301,94 @@ describe('a forged root', { tags: ['slow'] }, () => {
     expect([await listAt(ann, at), await listAt(bob, at)]).toEqual([['bob'], ['eve']]);
   });
 });
+
+describe('an invitee that has heard of an exclusion', { tags: ['slow'] }, () => {
+  const historyAt = async ({ store }) => (await store.groupLogs())[0].updates;
+  const inviteWithRoot = (at, history) => {
+    const [, bob, eve] = at.peers;
+    const forged = forge(at, history);
+    forged.add('adopt', eve.own.keys, [keyOf(eve)], { parents: [], generation: 0 });
+    forged.add('exclude', eve.own.keys, [keyOf(at.ann)]);
+    forged.add('invite', eve.own.keys, [keyOf(bob)]);
+    forged.send(eve, bob);
+  };
+
+  /** Eve has `before` and `after` from around Bob's invitation. */
+  const plans = {
+    async 'cancels and repeats the invitation'(at, { after }) {
+      const [ann, bob, eve] = at.peers;
+      const forged = forge(at, after);
+      forged.add('exclude', eve.own.keys, [ann, bob].map(keyOf));
+      forged.add('invite', eve.own.keys, [keyOf(bob)]);
+      forged.send(eve, bob);
+    },
+    async 'replaces the log, and then adds the invitation'(at, { before, after }) {
+      const [ann, bob, eve] = at.peers;
+      const forged = forge(at, before);
+      forged.add('exclude', eve.own.keys, [keyOf(ann)]);
+      forged.add('invite', eve.own.keys, [keyOf(bob)]);
+      forged.send(eve, bob);
+      await at.run(at.peers);
+      const updates = [...(await historyAt(bob)), ...after];
+      forge(at, new Map(updates.map((one) => [one.id, one])).values()).send(eve, bob);
+    },
+    async 'fills the list of invitations first'(at, { after }) {
+      const [, bob, eve] = at.peers;
+      await bob.api.addPeer({ publicKey: keyOf(eve) });
+      for (let count = 0; count < 16; count++) {
+        const forged = forge(at);
+        forged.add('adopt', eve.own.keys, [eve, bob].map(keyOf), { generation: 0 });
+        forged.send(eve, bob);
+      }
+      await at.run(at.peers);
+      inviteWithRoot(at, after);
+    },
+    'reuses an invitation after a leave': (at, { after }) => inviteWithRoot(at, after),
+  };
+
+  it.each(Object.keys(plans))('carries no update of a peer that %s', async (plan) => {
+    await using at = await lossyWorld('eve', 'cy');
+    const [ann, bob, eve, cy] = at.peers;
+    const hasLeft = plan.endsWith('leave');
+    await found(at, ann, cy, eve, ...(hasLeft ? [bob] : []));
+    if (hasLeft) await change(bob, 'leave').then(() => at.run(at.peers));
+    const before = await historyAt(eve);
+    await change(ann, 'invite', bob);
+    await at.run(at.peers);
+    const after = await historyAt(eve);
+    await change(ann, 'rotate', eve);
+    await at.run(at.peers);
+
+    await plans[plan](at, { before, after });
+    await at.run(at.peers);
+    await change(bob, 'join');
+    await at.run(at.peers);
+    expect(await listAt(cy, at)).toEqual(['ann', 'bob']);
+  });
+});
+
+it(
+  "does not pass on a stranger's group that the founder has left",
+  { tags: ['slow'] },
+  async () => {
+    await using at = await lossyWorld('eve');
+    const [ann, bob, eve] = at.peers;
+    const files = { name: 'ops', keys: [keyAfter([])], members: [] };
+    await writeGroup(peerPaths(at.folder.file('eve')).groups, files);
+    for (const step of [
+      [eve, 'invite', ann],
+      [ann, 'join'],
+      [ann, 'leave'],
+    ])
+      await change(...step).then(() => at.run(at.peers));
+    await found(at, ann, bob);
+    await ann.rotateKey();
+    await at.run(at.peers);
+
+    const forged = forge(at, (await eve.store.groupLogs())[0].updates);
+    forged.add('invite', eve.own.keys, [keyOf(bob)]);
+    forged.send(eve, ann);
+    await at.run(at.peers);
+    expect(await listAt(bob, at)).toEqual(['ann']);
+  },
+);
