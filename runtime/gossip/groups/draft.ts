@@ -211,7 +211,8 @@ export class GroupDraft {
     const isOwn = (one: string): boolean => this.parts.own.isOwn(memberId(one));
     const isOwnMove = ({ type, by }: SignedUpdate) => type === 'move' && isOwn(by);
     const updates = [...missing].filter((update) => reasons.has(update) || isOwnMove(update));
-    const invitations = this.log.updates
+    const invitations = state
+      .missingAt([])
       .filter(({ type, subjects }) => type === 'invite' && subjects.some(isOwn))
       .slice(-INVITATIONS_MAX)
       .map(({ id }) => id);

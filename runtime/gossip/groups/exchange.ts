@@ -142,10 +142,9 @@ function fromInvitation(own: OwnKeys, log: GroupLog, union: State, { heads }: Re
   if (theirs === undefined || ownKeyIn(own, theirs) === undefined) return undefined;
 
   const signers = new Set([...theirs.members.keys(), ...ownKeys]);
-  // Unless it is joined, this peer cannot pass on its own updates. It gives up those that cancel the invitation:
-  // a leave that the members did not take, or its side of a mutual exclusion.
-  const isCancelled = isInvited && seats.length === 0 && log.status !== 'joined';
-  if (isCancelled && namesThisPeer(own, updates, 'exclude'))
+  // This peer has lost a mutual exclusion. Unless it is joined, it cannot pass on its own, so it gives that up.
+  const hasLost = seats.length === 0 && namesThisPeer(own, updates, 'exclude');
+  if (isInvited && hasLost && log.status !== 'joined')
     for (const key of ownKeys) signers.delete(key);
   // Another member vouches for all that it knew. The next key signs a move, too.
   const isOther = (key: string) => theirs.members.has(key) && !ownKeys.includes(key);
@@ -156,7 +155,6 @@ function fromInvitation(own: OwnKeys, log: GroupLog, union: State, { heads }: Re
   const kept = new Set(union.missingAt([]).flatMap((one) => (rest.has(one) ? [] : one.id)));
   for (const { id, type, by, subjects, parents } of rest) {
     if (!signers.has(by) || !parents.every((one) => kept.has(one))) continue;
-    if (isCancelled && type === 'leave' && ownKeys.includes(by)) continue;
     kept.add(id);
     if (type === 'invite' || type === 'move') for (const key of subjects) signers.add(key);
   }

@@ -89,9 +89,9 @@ it.each([
     'exclude ann cy; off ann; rotate ann; moment; invite ann cy; exclude ann bob; moment; exclude bob ann; rotate ann; settle; say bob; settle; off bob',
   ],
   [
-    'a peer that has declined a void invitation accepts a valid one',
-    830_682,
-    'meet; invite bob ed; exclude bob ann; invite ann di; moment; moment; decline di ed',
+    'an excluded peer that is invited by a member whom it had excluded tells that member',
+    841_346,
+    'exclude bob cy; exclude ann bob; settle; invite cy bob',
   ],
   [
     'an invitee joins although its inviter has left and its mail has expired',

@@ -478,8 +478,10 @@ export class Play {
     if (stranger === undefined || this.#facts.commands.some(isAuthor)) return;
     await this.#command('invite', member, stranger);
     await world.settle();
-    // An invitation answers only the removals that its author knew of, and a restored author has forgotten some.
-    if (this.#facts.unreliable.has(member) && this.#facts.removals(stranger).length > 0)
+    // An invitation answers only the removals that its author knew of. A restored author has forgotten some, and
+    // nobody takes a leave from a peer whose invitation was void.
+    const removals = this.#facts.removals(stranger);
+    if (removals.some(({ verb }) => verb === 'leave' || this.#facts.unreliable.has(member)))
       if (await this.#command('invite', member, stranger)) await world.settle();
     if (await this.#join(stranger)) await world.settle();
     // If the outsider's copy lists no member, the group has split, and the invitee has to change sides.
