@@ -476,6 +476,10 @@ export class Play {
     // A peer's own exclusions apply after a new invitation.
     const isAuthor = ({ verb, by }: Command) => verb === 'exclude' && by === stranger;
     if (stranger === undefined || this.#facts.commands.some(isAuthor)) return;
+    // A member's own leave still cancels an invitation that crossed it, and the invitee may have the only copy.
+    const mayHaveLeft = (name: string) =>
+      !this.#facts.isCertain(name) && this.#facts.about(name, 'leave').length > 0;
+    if ([...members].some(mayHaveLeft)) return;
     await this.#command('invite', member, stranger);
     await world.settle();
     // An invitation answers only the removals that its author knew of. A restored author has forgotten some, and
