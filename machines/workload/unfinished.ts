@@ -2,6 +2,7 @@
  * Reads the entries of a history that have no result of their own yet: the pending deployment, and
  * those that it has superseded. Histories are newest first.
  */
+import { BY_RENEWAL } from './certificate-rules.ts';
 import type { MarkedChange } from './changes.ts';
 import type { Change, Configuration, Deployment } from './plan.ts';
 import { withParentChanges } from './related-apps.ts';
@@ -60,6 +61,21 @@ export function carrierOf<One extends Entry>(
   while (isSupersededBy(history[at], history[at - 1]) && livesOn(history[at - 1] as One)) at--;
   return history[at];
 }
+
+/**
+ * An undo takes back only a deployment. It keeps each `scale` and `restart` since `generation` that
+ * has not failed or been replaced: the app has their count, and runs even if it was stopped.
+ */
+export const keptByUndo = (history: readonly Deployment[], generation: number): Deployment[] =>
+  history.filter(
+    (one) =>
+      one.generation > generation &&
+      hasChange(one, 'scale', 'restart') &&
+      !setsVersion(one) &&
+      // The mesh itself restarts an app for a certificate, and scales a finished one to zero.
+      (one.origin?.by === undefined ? one.max > 0 : one.origin.by !== BY_RENEWAL) &&
+      /succeeded|pending/.test(carrierOf(history, one.generation)?.outcome ?? ''),
+  );
 
 /** Whether the stopped plan has all that an entry has changed. */
 export const isKeptByStop = (entry: Entry, stopped: Pick<Entry, 'digest'>): boolean =>

@@ -4,17 +4,21 @@ import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { isDigest, isName } from '../../machines/kernel/ids.ts';
-import { BY_RENEWAL } from '../../machines/workload/certificate-rules.ts';
 import { isDeployedWith, withRunVariablesOf } from '../../machines/workload/changes.ts';
 import { widenedField, type WrittenGate } from '../../machines/workload/gate.schema.ts';
-import type { Configuration, Origin, Plan } from '../../machines/workload/plan.ts';
+import type { Configuration, Deployment, Origin, Plan } from '../../machines/workload/plan.ts';
 import {
   dataNameOf,
   processApp,
   shortNameOf,
   withParentChanges,
 } from '../../machines/workload/related-apps.ts';
-import { carrierOf, hasChange, setsVersion } from '../../machines/workload/unfinished.ts';
+import {
+  carrierOf,
+  hasChange,
+  keptByUndo,
+  setsVersion,
+} from '../../machines/workload/unfinished.ts';
 import type { AppSettings, MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import { recordDependencies } from '../workload/dependencies.fs.ts';
@@ -224,6 +228,8 @@ interface Rollout extends Omit<WaitOptions, 'signal'> {
   readonly origin: Origin;
   readonly request?: Pick<Steps, 'mark' | 'cancelled'> | undefined;
   readonly before: MeshState;
+  /** The plans in which the project has set a version or a count. */
+  readonly own: Plan[];
 }
 
 /** A newer command for one app must not keep the others from being rolled back. */
@@ -240,10 +246,11 @@ const stepOrigin = ({ origin, request }: Rollout): Origin => ({ ...origin, ...re
  * anything that could not be rolled back.
  */
 export async function rollOut(
-  rollout: Rollout,
+  given: Omit<Rollout, 'own'>,
   steps: readonly Step[],
   signal?: AbortSignal,
 ): Promise<void> {
+  const rollout: Rollout = { ...given, own: [] };
   const { control } = rollout;
   const published: Published[] = [];
   const touched: ProcessStep[] = [];
@@ -256,15 +263,17 @@ export async function rollOut(
       isVolumeNew = await createsVolume(rollout, request).catch(() => false);
       const restart = secrets && (await control.configure({ app, secrets, origin: origin() }));
       if (restart) await waitForSuccess(rollout, restart, signal);
+      const replaced = request.variables && (await control.settings(app));
       const running = control.run({
         ...request,
-        ...(await keptVariables(rollout, request)),
-        ...(await keptRanges(rollout, request)),
+        ...(replaced && keptVariables(rollout, request, replaced)),
+        ...(hasNoPlace(rollout) && (await keptRanges(rollout, request))),
         origin: origin(),
       });
       const plan = await explainingWait(control, app, (text) => note(rollout, text), running);
       const { variables = {}, gate, processes: counts } = request;
-      published.push({ plan, variables, gate, counts });
+      rollout.own.push(plan);
+      published.push({ plan, variables, replaced, gate, counts });
       await waitForSuccess(rollout, plan, signal);
       isVolumeNew = false;
       for (const one of processes) {
@@ -325,29 +334,32 @@ export async function rollOut(
   }
 }
 
-/** Without its request, only the app's history shows that a newer command has decided its version. */
-async function refuseOvertaken({ control, request, before }: Rollout, app: string): Promise<void> {
-  if (request === undefined || request.mark().request !== undefined) return;
-  const then = before.plans.get(app);
-  const now = (await control.apps()).find((one) => one.app === app);
-  const isDecided = now?.deployments.some(
-    (one) =>
-      one.generation > (then?.generation ?? 0) && (setsVersion(one) || hasChange(one, 'stop')),
-  );
-  if (isDecided || now?.plan.digest !== then?.digest || now?.plan.intent !== then?.intent)
-    throw changedByOthers();
+/** Without its request, only the history shows the project what newer commands have done. */
+const hasNoPlace = ({ request }: Rollout): boolean =>
+  request !== undefined && request.mark().request === undefined;
+
+/** A command that has changed nothing may be a `run`. */
+const isDecision = (one: Deployment): boolean =>
+  setsVersion(one) || hasChange(one, 'stop') || (!one.changes?.length && !!one.origin?.by);
+
+async function refuseOvertaken(rollout: Rollout, app: string): Promise<void> {
+  if (!hasNoPlace(rollout)) return;
+  const { generation = 0, digest } = rollout.before.plans.get(app) ?? {};
+  const now = (await rollout.control.apps()).find((one) => one.app === app);
+  const isDecided = now?.deployments.some((one) => one.generation > generation && isDecision(one));
+  if (isDecided || now?.plan.digest !== digest) throw changedByOthers();
 }
 
 const changedByOthers = (): Error =>
   deployError('MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN', 'Someone else changed the app in the meantime.');
 
 /** The project's variables, with the changes that others have made while earlier apps were deployed. */
-async function keptVariables(
-  { control, request, before }: Rollout,
-  { app, variables }: Step['request'],
+function keptVariables(
+  { before }: Rollout,
+  { app, variables = {} }: Step['request'],
+  now: AppSettings,
 ) {
-  if (request === undefined || variables === undefined) return {};
-  const [then, now] = [settingsIn(before, app), await control.settings(app)];
+  const then = settingsIn(before, app);
   const of = (values: Configuration['env']): Configuration => ({ env: values, secrets: {} });
   const { env } = withParentChanges(of(variables), of(partsOf(then).env), of(partsOf(now).env));
   const kept = Object.entries(env).filter(([name]) => !now.secrets.includes(name));
@@ -360,36 +372,38 @@ const partsOf = ({ env, envParts, secrets }: AppSettings): Configuration => ({
   secrets: Object.fromEntries(secrets.map((name) => [name, ''])),
 });
 
-/**
- * Without its request, only the history shows that a newer command has scaled the app or one of its
- * processes. `own` is the generation that the project has published.
- */
-async function keptRanges(
-  { control, request, before }: Rollout,
-  { app, processes }: Pick<Step['request'], 'app' | 'processes'>,
-  own = 0,
-) {
-  if (request === undefined || request.mark().request !== undefined) return {};
+/** Returns a function that lists the `scale` and `restart` commands of others for an app or a process. */
+async function adjustmentsOf({ control, before, own }: Rollout) {
   const statuses = await control.apps();
-  const scaledPlan = (name: string): Plan | undefined => {
-    const { plan, deployments = [] } = statuses.find((one) => one.app === name) ?? {};
-    const isScaled = deployments.some(
-      (one) =>
-        one.generation > (before.plans.get(name)?.generation ?? Infinity) &&
-        hasChange(one, 'scale') &&
-        one.outcome !== 'reverted' &&
-        !(name === app ? one.generation === own : isDeployedWith(one, own)),
-    );
-    return isScaled ? plan : undefined;
+  return (name: string): Deployment[] => {
+    const { plan, deployments = [] } = statuses.find(({ app }) => app === name) ?? {};
+    const isOwn = (one: Deployment): boolean =>
+      own.some(({ app, generation }) =>
+        app === plan?.ties?.partOf
+          ? isDeployedWith(one, generation)
+          : app === name && generation === one.generation,
+      );
+    const kept = keptByUndo(deployments, before.plans.get(name)?.generation ?? 0);
+    return kept.filter((one) => !isOwn(one));
   };
-  const scaled = scaledPlan(app);
-  // A process without a count keeps its range.
-  const counts = Object.entries(processes ?? {}).filter(
-    ([name]) => !scaledPlan(processApp(app, name)),
-  );
+}
+
+/** The counts of a request, with those that others have set since the comparison. */
+async function keptRanges(
+  rollout: Rollout,
+  { app, processes = {} }: Pick<Step['request'], 'app' | 'processes'>,
+) {
+  const adjustments = await adjustmentsOf(rollout);
+  const scaleOf = (name: string) => adjustments(name).find((one) => hasChange(one, 'scale'));
+  const counts = Object.entries(processes).flatMap(([name, count]) => {
+    const { min = count, max = count } = scaleOf(processApp(app, name)) ?? {};
+    // A process without a count keeps its range.
+    return min === max ? [[name, min] as const] : [];
+  });
+  const scaled = scaleOf(app);
   return {
     ...(scaled && { min: scaled.min, max: scaled.max }),
-    ...(processes && { processes: Object.fromEntries(counts) }),
+    ...(Object.keys(processes).length > 0 && { processes: Object.fromEntries(counts) }),
   };
 }
 
@@ -420,12 +434,10 @@ async function setUpProcess(rollout: Rollout, step: ProcessStep, signal?: AbortS
       rollout,
       `${app} is not started. Run \`mesh secret set ${app} ${name}\`, then apply again.`,
     );
-  if (range && missingSecrets.length === 0)
-    await waitForSuccess(
-      rollout,
-      await control.scale({ app, ...range, origin: stepOrigin(rollout) }),
-      signal,
-    );
+  if (!range || missingSecrets.length > 0) return;
+  const plan = await control.scale({ app, ...range, origin: stepOrigin(rollout) });
+  rollout.own.push(plan);
+  await waitForSuccess(rollout, plan, signal);
 }
 
 async function restoreProcess(rollout: Rollout, step: ProcessStep): Promise<void> {
@@ -459,6 +471,8 @@ async function waitForSuccess(
 interface Published {
   readonly plan: Plan;
   readonly variables: Readonly<Record<string, string>>;
+  /** The settings that the app had just before. */
+  readonly replaced: AppSettings | undefined;
   readonly gate: WrittenGate | undefined;
   readonly counts: Step['request']['processes'];
 }
@@ -472,11 +486,15 @@ async function removeNew(rollout: Rollout, app: string): Promise<void> {
 }
 
 /** The settings without the project's changes. What someone else has changed since then stays. */
-async function settingsBefore({ control, before }: Rollout, { plan, variables }: Published) {
+async function settingsBefore(
+  { control, before }: Rollout,
+  { plan, variables, replaced }: Published,
+) {
   const then = partsOf(settingsIn(before, plan.app));
   const now = partsOf(await control.settings(plan.app));
-  const values = Object.keys({ ...then.env, ...now.env }).flatMap((name) => {
-    const value = now.env[name] === variables[name] ? then.env[name] : now.env[name];
+  const { env } = replaced ? partsOf(replaced) : then;
+  const values = Object.keys({ ...env, ...now.env }).flatMap((name) => {
+    const value = now.env[name] === variables[name] ? env[name] : now.env[name];
     return value === undefined || Object.hasOwn(now.secrets, name) ? [] : [[name, value] as const];
   });
   return withRunVariablesOf(then, { ...now, env: Object.fromEntries(values) });
@@ -486,13 +504,9 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
   const { control, before, request } = rollout;
   const { app, generation } = published.plan;
   const { plan: now, deployments } = await control.status(app);
-  // Without a request, the history has to show whether someone else has changed the app. An app
-  // that has finished scales itself to zero, which is the only change without an author.
-  const newest = deployments.find(
-    (one) => one.generation === generation || one.max > 0 || one.origin?.by !== undefined,
-  );
-  if (request?.mark().request === undefined && newest?.generation !== generation)
-    throw changedByOthers();
+  const last = deployments.find((one) => one.generation <= generation || isDecision(one));
+  const isLast = last?.generation === generation && last.digest === published.plan.digest;
+  if (request?.mark().request === undefined && !isLast) throw changedByOthers();
   const { outcome } = carrierOf(deployments, generation) ?? {};
   // A cancelled deployment has left nothing behind.
   if (outcome === 'superseded' || outcome === 'stopped') return;
@@ -507,17 +521,7 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
   if (outcome === 'reverted' && then.intent === 'run') return;
   // Or it has stopped the app again. An unfinished start has then failed with the deployment.
   if (outcome === 'failed' && deployments.some((one) => one.outcome === 'succeeded')) return;
-  const { digest, strategy, hosts = [] } = then;
-  // A slow `scale` may have been stored between the project's comparison and its deployment.
-  const scaled = deployments.find(
-    (one) =>
-      one.generation > then.generation &&
-      one.generation !== generation &&
-      one.origin?.by &&
-      hasChange(one, 'scale') &&
-      (one.generation > generation || one.outcome === 'succeeded'),
-  );
-  const { min, max } = scaled && scaled.generation > generation ? now : (scaled ?? then);
+  const { digest, min, max, strategy, hosts = [] } = then;
   const [{ gate = {} }, newGate] = [settingsIn(before, app), published.gate];
   const edgeOf = (version: string) => before.manifests.get(version)?.edge;
   const widened = widenedField(
@@ -540,12 +544,10 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
     ...Object.fromEntries(created.map((name) => [name, 1])),
     ...countsIn(before, then),
   };
-  const counts = Object.keys(processes).length > 0 && { processes };
   const undo = {
     ...previous,
     ...(once && { env: once }),
-    ...counts,
-    ...(await keptRanges(rollout, { app, ...counts }, generation)),
+    ...(await keptRanges(rollout, { app, processes })),
     origin: stepOrigin(rollout),
     ...(newGate && { gate }),
   };
@@ -557,21 +559,19 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
   const plan = await withNewField('rollbackTo', (target ?? then).generation, (rollbackTo) =>
     control.run({ ...undo, ...(rollbackTo && { rollbackTo }) }),
   );
-  // A stopped app stays started if a newer `scale` or `restart` has asked for that.
-  const staysStopped = (history: typeof deployments): boolean =>
-    then.intent === 'stop' &&
-    !history.some(
-      (one) =>
-        one.generation > then.generation &&
-        ![generation, plan.generation].includes(one.generation) &&
-        hasChange(one, 'scale', 'restart') &&
-        (one.origin?.by ?? BY_RENEWAL) !== BY_RENEWAL &&
-        /succeeded|pending/.test(carrierOf(history, one.generation)?.outcome ?? ''),
-    );
+  rollout.own.push(plan);
+  const runs = async (name: string): Promise<boolean> =>
+    before.plans.get(name)?.intent === 'run' || (await adjustmentsOf(rollout))(name).length > 0;
   // Hosts only change when a deployment succeeds.
-  if (!staysStopped(deployments) || !isDeepStrictEqual(hostsIn(now), hostsIn(then))) {
+  if ((await runs(app)) || !isDeepStrictEqual(hostsIn(now), hostsIn(then)))
     await waitForSuccess(rollout, plan);
-    if (then.intent === 'run' || !staysStopped((await control.status(app)).deployments)) return;
-  }
+  if (await runs(app)) return;
+
+  // The stop of an app also stops the processes that run without it.
+  const alone: string[] = [];
+  for (const one of Object.keys(processes).map((name) => processApp(app, name)))
+    if (await runs(one)) alone.push(one);
   await control.stopApp(app, stepOrigin(rollout));
+  for (const one of alone)
+    await waitForSuccess(rollout, await control.restart(one, stepOrigin(rollout)));
 }

@@ -40,8 +40,8 @@ export interface Condition {
   readonly id?: string;
   /** What `Fabric.basis` returned before the draft. Default: the write depends on no draft. */
   readonly basis?: string;
-  /** Stops the app again in the same transaction, so that nothing starts. Default: false. */
-  readonly staysStopped?: boolean;
+  /** Unless the app is listed, the same transaction stops it again, with its unlisted processes. Default: all run. */
+  readonly onlyRunning?: readonly string[] | undefined;
   /** The values that an adjustment sets, which earlier deployments then keep. Default: none. */
   readonly names?: readonly string[];
 }

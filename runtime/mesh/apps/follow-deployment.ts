@@ -3,7 +3,12 @@ import type { AppView } from '../../../actors/workload/ports/fabric.ts';
 import { isDeployedWith } from '../../../machines/workload/changes.ts';
 import type { Deployment } from '../../../machines/workload/plan.ts';
 import type { RequestKind } from '../../../machines/workload/requests.ts';
-import { carrierOf, isKeptByStop, setsVersion } from '../../../machines/workload/unfinished.ts';
+import {
+  carrierOf,
+  hasChange,
+  isKeptByStop,
+  setsVersion,
+} from '../../../machines/workload/unfinished.ts';
 import type { MeshParts } from '../compose.ts';
 import type { DeploymentProgress } from '../control/mesh-control.ts';
 import { journalWarnings } from '../data/rescue.ts';
@@ -64,8 +69,12 @@ async function afterStop(
   const own = deployments.find((one) => one.generation === generation);
   const requests = await fabric.requests(plan.ties?.partOf ?? plan.app);
   const isOpen = (kind: RequestKind): boolean => requests.some((one) => one.kind === kind);
-  // An `apply` stops the first version that it cancels, and then starts its own.
-  const isKept = own && (isKeptByStop(own, plan) || (isOpen('project') && !setsVersion(own)));
+  const swap = requests.find(({ kind, fate }) => kind === 'data' && fate === undefined);
+  const last = swap && deployments.find(({ startedAtMs }) => startedAtMs < swap.sinceMs);
+  // An `apply` stops the first version that it cancels, and a volume swap stops a running app. Both then start it.
+  const isStep =
+    isOpen('project') || (last && last.outcome !== 'failed' && !hasChange(last, 'stop'));
+  const isKept = own && (isKeptByStop(own, plan) || (isStep && !setsVersion(own)));
   if (!isKept || isOpen('removal')) return progress;
   return {
     ...progress,

@@ -48,7 +48,8 @@ export interface Drafted {
   readonly counts?: RunRequest['processes'] | null;
   /** True if it replaces an unfinished version. */
   readonly cancelsUnfinished?: boolean;
-  readonly staysStopped?: boolean;
+  /** As in `Condition`. */
+  readonly onlyRunning?: readonly string[];
   /** As in `Condition`. */
   readonly names?: readonly string[];
   readonly warnings?: readonly string[];
@@ -113,7 +114,7 @@ async function check(
   drafted: Drafted,
   released: Release,
 ): Promise<Checked<Plan>> {
-  const { request: draft, counts, cancelsUnfinished, staysStopped = false, names = [] } = drafted;
+  const { request: draft, counts, cancelsUnfinished, onlyRunning, names = [] } = drafted;
   const { fabric, repo, ports } = mesh;
   const { app, digest } = draft;
   const packed = await repo.manifest(digest);
@@ -173,7 +174,7 @@ async function check(
       async publish(condition) {
         const unfinished = await unfinishedVolume(mesh, app, manifest);
         await authorized();
-        const plan = await fabric.publishIf(next, { ...condition, staysStopped, names });
+        const plan = await fabric.publishIf(next, { ...condition, onlyRunning, names });
         if (typeof plan === 'string') return plan;
         await pruneVersions(mesh, app).catch((error: unknown) =>
           ports.warn('removing the files of old versions', error),

@@ -4,8 +4,9 @@ import { goodDeployments, withRunVariablesOf } from '../../../machines/workload/
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { Configuration, Deployment, Origin, Plan } from '../../../machines/workload/plan.ts';
 import { isDeploying } from '../../../machines/workload/requests.ts';
-import { setsVersion } from '../../../machines/workload/unfinished.ts';
+import { keptByUndo, setsVersion } from '../../../machines/workload/unfinished.ts';
 import type { MeshParts } from '../compose.ts';
+import { processesOf } from './processes.ts';
 import {
   NO_SETTINGS,
   planOf,
@@ -112,6 +113,18 @@ async function draftReturn(
   return { request, cancelsUnfinished: settled !== null };
 }
 
+/** Those of an app and its processes that run once its unfinished deployment is cancelled. */
+async function runningAfterUndo(mesh: MeshParts, app: string): Promise<string[]> {
+  const running: string[] = [];
+  for (const plan of [await planOf(mesh, app), ...(await processesOf(mesh, app))]) {
+    const base = (await mesh.fabric.settled(plan.app))?.base;
+    const kept = base ? keptByUndo(await mesh.fabric.history(plan.app), base.generation) : [];
+    const wasStopped = base ? base.outcome === 'stopped' : plan.intent === 'stop';
+    if (!wasStopped || kept.length > 0) running.push(plan.app);
+  }
+  return running;
+}
+
 async function draftRollback(
   mesh: MeshParts,
   { app, id, generation, withSettings, origin }: RollbackRequest,
@@ -130,12 +143,11 @@ async function draftRollback(
     );
   const running = generation === undefined ? await beforeUnfinished(mesh, app, id) : undefined;
   if (running && !withSettings) {
-    const base = (await mesh.fabric.settled(app))?.base;
-    const staysStopped = base ? base.outcome === 'stopped' : plan.intent === 'stop';
+    const onlyRunning = await runningAfterUndo(mesh, app);
     const warnings = [
       `This rollback only cancels the unfinished deployment of ${app}, which stays at the version of generation ${running.generation}. To go further back, run it again.`,
     ];
-    return { ...(await draftReturn(mesh, app, running, origin)), staysStopped, warnings };
+    return { ...(await draftReturn(mesh, app, running, origin)), onlyRunning, warnings };
   }
   const target = running ?? (await rollbackTarget(mesh, plan, generation, withSettings));
   if (target === undefined && generation !== undefined)
@@ -161,10 +173,11 @@ export async function cancelUnfinished(
   const settled = await mesh.fabric.settled(app);
   if (settled === null || (await planOf(mesh, app)).ties?.partOf !== undefined) return;
   const { base } = settled;
-  if (base === undefined || base.outcome === 'stopped')
+  if (base === undefined || (await runningAfterUndo(mesh, app)).length === 0)
     await mesh.fabric.stopApp(app, origin, { stepOf: origin.request });
   else
-    await publish(mesh, { app, kind: 'rollback', origin }, () =>
-      draftReturn(mesh, app, base, origin),
-    );
+    await publish(mesh, { app, kind: 'rollback', origin }, async () => ({
+      ...(await draftReturn(mesh, app, base, origin)),
+      onlyRunning: await runningAfterUndo(mesh, app),
+    }));
 }

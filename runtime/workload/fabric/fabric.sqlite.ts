@@ -663,7 +663,8 @@ function writeIf<Written extends PlanRow | null>(
 
   // An adjustment that starts nothing leaves the processes as they are, too.
   const written = write({ isDeployment, isAlone: staysStopped });
-  if (staysStopped || condition.staysStopped) stop(db, { app, isAlone: staysStopped }, nowMs);
+  const spared = staysStopped ? processRows(db, app).map((one) => one.app) : condition.onlyRunning;
+  if (spared?.includes(app) === false) stop(db, { app, spared }, nowMs);
   const others = isDeployment
     ? afterDecision(all, 'version', own).map((one) =>
         released && one.id === own.stepOf ? { ...one, released } : one,
@@ -1090,8 +1091,8 @@ function endPending(
 }
 
 interface Stop extends StopOptions {
-  /** Leaves the app's processes running. Default: false. */
-  readonly isAlone?: boolean;
+  /** The processes that stay as they are. Default: none. */
+  readonly spared?: readonly string[];
   readonly app: string;
   readonly origin?: Origin;
 }
@@ -1118,8 +1119,8 @@ function stop(db: Database, given: Stop, nowMs: number): PlanRow {
   const together = deployedTogether(db, app);
   // Otherwise the app and its processes would restart with different versions.
   if (together.some(isPending)) reopen(db, together);
-  for (const one of given.isAlone ? [] : processRows(db, app))
-    stop(db, { ...given, app: one.app }, nowMs);
+  for (const one of processRows(db, app))
+    if (!given.spared?.includes(one.app)) stop(db, { ...given, app: one.app }, nowMs);
   if (last.intent === 'stop') return last;
   const plan = keepsVersion ? last : withoutVersion(db, last);
   endPending(db, app, 'stopped', nowMs);

@@ -216,9 +216,14 @@ function afterSuccess(state, call, calls) {
 /** An `apply` says so if it cannot take back its first app, or if a newer `apply` has stopped the first version of that app. */
 function withApiLeft(state, call, calls) {
   const { message = '', details } = call.error ?? {};
-  const isStopped = details?.app === 'api' && call.outcome === 'replaced';
+  const hasNewer = calls.some((other) => other.hasApi && isEarlier(call, other));
+  // A killed client says nothing.
+  const isStopped =
+    call.outcome === 'unknown'
+      ? call.hasApi && hasNewer
+      : details?.app === 'api' && call.outcome === 'replaced';
   const hasReason = message.includes('A newer command for api')
-    ? calls.some((other) => other.hasApi && isEarlier(call, other))
+    ? hasNewer
     : calls.some((other) => other.hasLostServer !== undefined);
   const keepsApi = hasReason && message.includes('api was not rolled back');
   return [

@@ -21,6 +21,7 @@ it.each([
         yield { deployment: { outcome: 'succeeded' } };
       },
       status: async () => ({ plan: {}, deployments: [newest] }),
+      apps: async () => [],
       stopApp: async () => calls.push('stop'),
       remove: async () => calls.push('remove'),
       settings: async () => ({ env: {}, secrets: [] }),
@@ -58,6 +59,7 @@ it('repeats its undo as a plain deployment if the mesh does not know rollbackTo'
         { generation: 1, outcome: 'succeeded', digest: 'old' },
       ],
     }),
+    apps: async () => [],
     settings: async () => ({ env: {}, secrets: [] }),
   };
   const plans = new Map([['db', { app: 'db', digest: 'old', intent: 'run', generation: 3 }]]);
