@@ -29,6 +29,7 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
     }
 
   it.each([
+    [8, 'a restart during an import succeeds'],
     [419, 'a variable that is set while an apply waits stays'],
     [703, 'a restart outlives the first version that an apply cancels'],
     [61_141, 'a failed apply does not repeat a start that has failed with it'],
@@ -39,6 +40,7 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
     [92_145, 'an import follows the volume after an earlier removal', 'servers'],
     [97_056, 'a slow scale keeps the count of a newer one'],
     [98_862, 'an apply that takes back its new app does not cancel an earlier db add'],
+    [99_638, 'a rollback keeps a restart of a stopped app'],
     [100_013, 'a rollback of the settings keeps a newer secret'],
     [100_043, 'a failed apply does not store the values of run --env'],
     [100_178, 'an apply that puts back a stopped version does not migrate again'],
@@ -66,7 +68,14 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
     [410_947, 'a failed apply takes back the count of a worker that it has created'],
     [420_320, 'a scale during the undo of an apply keeps a stopped app started'],
     [430_616, 'an apply takes back its other apps if a rollback replaces its undo'],
+    [430_700, 'the undo of an apply keeps a restart of the worker'],
+    [430_807, 'an apply that has lost its request is undone past an adjustment'],
     [431_138, 'the undo of an apply keeps an earlier, slow scale'],
+    [431_160, 'the undo of an apply keeps a restart of the worker, but not its own count'],
+    [504_397, 'an apply that has lost its request does not bring back a removed variable'],
+    [511_302, 'an apply stops the first version that a killed apply has left'],
+    [595_004, 'a rollback to a stopped app keeps a slow restart of the worker'],
+    [605_954, 'the undo of an apply keeps a slow start of the worker'],
   ])('seed %i: %s', async (firstSeed, _, mode = 'sqlite') => {
     const { exitCode, all } = await checkSeeds({ firstSeed, seeds: 1, modes: [mode] });
     expect(exitCode, all).toBe(0);

@@ -664,7 +664,7 @@ function writeIf<Written extends PlanRow | null>(
   // An adjustment that starts nothing leaves the processes as they are, too.
   const written = write({ isDeployment, isAlone: staysStopped });
   const spared = staysStopped ? processRows(db, app).map((one) => one.app) : condition.onlyRunning;
-  if (spared?.includes(app) === false) stop(db, { app, spared }, nowMs);
+  if (spared?.includes(app) === false) stopApp(db, { app, spared }, nowMs);
   const others = isDeployment
     ? afterDecision(all, 'version', own).map((one) =>
         released && one.id === own.stepOf ? { ...one, released } : one,
@@ -1097,16 +1097,21 @@ interface Stop extends StopOptions {
   readonly origin?: Origin;
 }
 
-/** The command. Unlike `stop`, it overtakes the open requests of the app and its processes. */
+/**
+ * Unlike `stop`, it overtakes the open requests of the app and its processes. An undo does not,
+ * because it keeps adjustments: that is a stop with `spared`, or a step of a project.
+ */
 function stopApp(db: Database, given: Stop, nowMs: number): PlanRow {
   const apps = [given.app, ...processRows(db, given.app).map(({ app }) => app)];
   const open = new Map(apps.map((app) => [app, requestsOf(db, app)]));
   const { claim } = open.get(given.app)?.findLast((one) => one.claim) ?? {};
   const first = claim && !rows.planRow(db, given.app) && firstPlan(db, given.app, claim, nowMs);
   const plan = first ? putStop(db, first, given.origin, nowMs) : stop(db, given, nowMs);
+  const isProject = ({ id, kind }: OpenRequest) => id === given.stepOf && kind === 'project';
+  const isUndo = given.spared !== undefined || open.get(given.app)?.some(isProject);
   for (const [app, all] of open) {
     const by = all.find(({ id }) => id === given.stepOf);
-    putRequests(db, app, afterDecision(all, 'stop', by));
+    putRequests(db, app, isUndo ? all : afterDecision(all, 'stop', by));
   }
   return plan;
 }
