@@ -267,7 +267,7 @@ export async function rollOut(
       const running = control.run({
         ...request,
         ...(replaced && keptVariables(rollout, request, replaced)),
-        ...(hasNoPlace(rollout) && (await keptRanges(rollout, request))),
+        ...(lacksRequest(rollout) && (await keptRanges(rollout, request))),
         origin: origin(),
       });
       const plan = await explainingWait(control, app, (text) => note(rollout, text), running);
@@ -335,7 +335,7 @@ export async function rollOut(
 }
 
 /** Without its request, only the history shows the project what newer commands have done. */
-const hasNoPlace = ({ request }: Rollout): boolean =>
+const lacksRequest = ({ request }: Rollout): boolean =>
   request !== undefined && request.mark().request === undefined;
 
 /** A command that has changed nothing may be a `run`. */
@@ -343,7 +343,7 @@ const isDecision = (one: Deployment): boolean =>
   setsVersion(one) || hasChange(one, 'stop') || (!one.changes?.length && !!one.origin?.by);
 
 async function refuseOvertaken(rollout: Rollout, app: string): Promise<void> {
-  if (!hasNoPlace(rollout)) return;
+  if (!lacksRequest(rollout)) return;
   const { generation = 0, digest } = rollout.before.plans.get(app) ?? {};
   const now = (await rollout.control.apps()).find((one) => one.app === app);
   const isDecided = now?.deployments.some((one) => one.generation > generation && isDecision(one));
