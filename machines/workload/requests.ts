@@ -160,15 +160,20 @@ export function blockerOf(
     one.kind === 'removal' ||
     (one.kind === 'data' && !isStoredAtOnce(one)) ||
     (own.kind === 'data' && isDeploying(one));
-  return release ?? earlierThan(all, own).find(goesFirst);
+  // A swap does not wait for an earlier adjustment, whose release command needs the volume.
+  const swap = own.kind === 'adjustment' && releases ? swapBeside(all, own) : undefined;
+  return release ?? swap ?? earlierThan(all, own).find(goesFirst);
+}
+
+/** The volume swap that has begun, unless `own` is one of its steps. Only the oldest has begun. */
+function swapBeside(all: readonly OpenRequest[], own: OpenRequest): OpenRequest | undefined {
+  const swap = all.find(({ kind }) => kind === 'data');
+  return swap?.id === own.stepOf ? undefined : swap;
 }
 
 /** Whether an adjustment must not start its app, because of a newer stop or a volume swap. */
-export function leavesStopped(all: readonly OpenRequest[], own: OpenRequest): boolean {
-  // Only the oldest swap has begun.
-  const swap = all.find(({ kind }) => kind === 'data');
-  return own.fate === 'stopped' || (swap !== undefined && swap.id !== own.stepOf);
-}
+export const leavesStopped = (all: readonly OpenRequest[], own: OpenRequest): boolean =>
+  own.fate === 'stopped' || swapBeside(all, own) !== undefined;
 
 /** An entry of `requests` in the status of an app. */
 export interface RequestView {

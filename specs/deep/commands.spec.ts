@@ -33,6 +33,8 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
     [419, 'a variable that is set while an apply waits stays'],
     [703, 'a restart outlives the first version that an apply cancels'],
     [61_141, 'a failed apply does not repeat a start that has failed with it'],
+    [70_236, 'an import does not keep a slow scale from starting the worker'],
+    [70_305, 'a rollback gives up waiting for a removal, and a stop overtakes that'],
     [80_061, 'a process that the version lacks does not start'],
     [80_637, 'an apply that has lost its request yields to a newer rollback'],
     [80_787, 'an apply that has lost its request takes back its other apps'],

@@ -1098,8 +1098,8 @@ interface Stop extends StopOptions {
 }
 
 /**
- * Unlike `stop`, it overtakes the open requests of the app and its processes. An undo does not,
- * because it keeps adjustments: that is a stop with `spared`, or a step of a project.
+ * Unlike `stop`, it overtakes the open requests of the app and its processes, if it is a decision.
+ * The stop of an undo or a volume swap is not: that has `spared`, or is a step of another command than `rm`.
  */
 function stopApp(db: Database, given: Stop, nowMs: number): PlanRow {
   const apps = [given.app, ...processRows(db, given.app).map(({ app }) => app)];
@@ -1107,11 +1107,11 @@ function stopApp(db: Database, given: Stop, nowMs: number): PlanRow {
   const { claim } = open.get(given.app)?.findLast((one) => one.claim) ?? {};
   const first = claim && !rows.planRow(db, given.app) && firstPlan(db, given.app, claim, nowMs);
   const plan = first ? putStop(db, first, given.origin, nowMs) : stop(db, given, nowMs);
-  const isProject = ({ id, kind }: OpenRequest) => id === given.stepOf && kind === 'project';
-  const isUndo = given.spared !== undefined || open.get(given.app)?.some(isProject);
+  const isStep = ({ id, kind }: OpenRequest) => id === given.stepOf && kind !== 'removal';
+  const isDecision = given.spared === undefined && !open.get(given.app)?.some(isStep);
   for (const [app, all] of open) {
     const by = all.find(({ id }) => id === given.stepOf);
-    putRequests(db, app, isUndo ? all : afterDecision(all, 'stop', by));
+    putRequests(db, app, isDecision ? afterDecision(all, 'stop', by) : all);
   }
   return plan;
 }

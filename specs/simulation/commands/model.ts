@@ -295,6 +295,10 @@ function statesAfter(state, call, calls) {
   return isAdjustment(call) ? [state, next] : [state, ...stages];
 }
 
+/** A command that has given up waiting for its turn has changed as little as a refused one. */
+const wasTurnedAway = ({ outcome, error }) =>
+  outcome === 'refused' || error?.code === 'MESH_ERR_FABRIC_APP_RUNNING';
+
 /**
  * Commands take effect in the order of their requests, except that an adjustment may overtake one that deploys nothing, and
  * may be overtaken by one that stops nothing.
@@ -302,7 +306,7 @@ function statesAfter(state, call, calls) {
 function mustPrecede(a, b): boolean {
   if (!isEarlier(a, b)) return false;
   if (!overlaps(a, b) && a.outcome !== 'unknown') return true;
-  if (a.outcome === 'refused' || b.outcome === 'refused') return false;
+  if (wasTurnedAway(a) || wasTurnedAway(b)) return false;
   if ((isRemoval(a) || /^(env|secret)/.test(a.name)) && b.name === 'stop') return false;
   return isAdjustment(a) ? stopsApp(b) && isDecision(b) : isDeployment(a) || !isAdjustment(b);
 }
