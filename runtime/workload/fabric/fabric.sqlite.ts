@@ -663,7 +663,8 @@ function writeIf<Written extends PlanRow | null>(
 
   // An adjustment that starts nothing leaves the processes as they are, too.
   const written = write({ isDeployment, isAlone: staysStopped });
-  if (staysStopped || condition.staysStopped) stop(db, { app, isAlone: staysStopped }, nowMs);
+  const spared = staysStopped ? processRows(db, app).map((one) => one.app) : condition.onlyRunning;
+  if (spared?.includes(app) === false) stopApp(db, { app, spared }, nowMs);
   const others = isDeployment
     ? afterDecision(all, 'version', own).map((one) =>
         released && one.id === own.stepOf ? { ...one, released } : one,
@@ -1090,22 +1091,27 @@ function endPending(
 }
 
 interface Stop extends StopOptions {
-  /** Leaves the app's processes running. Default: false. */
-  readonly isAlone?: boolean;
+  /** The processes that stay as they are. Default: none. */
+  readonly spared?: readonly string[];
   readonly app: string;
   readonly origin?: Origin;
 }
 
-/** The command. Unlike `stop`, it overtakes the open requests of the app and its processes. */
+/**
+ * Unlike `stop`, it overtakes the open requests of the app and its processes, if it is a decision.
+ * The stop of an undo or a volume swap is not: that has `spared`, or is a step of another command than `rm`.
+ */
 function stopApp(db: Database, given: Stop, nowMs: number): PlanRow {
   const apps = [given.app, ...processRows(db, given.app).map(({ app }) => app)];
   const open = new Map(apps.map((app) => [app, requestsOf(db, app)]));
   const { claim } = open.get(given.app)?.findLast((one) => one.claim) ?? {};
   const first = claim && !rows.planRow(db, given.app) && firstPlan(db, given.app, claim, nowMs);
   const plan = first ? putStop(db, first, given.origin, nowMs) : stop(db, given, nowMs);
+  const isStep = ({ id, kind }: OpenRequest) => id === given.stepOf && kind !== 'removal';
+  const isDecision = given.spared === undefined && !open.get(given.app)?.some(isStep);
   for (const [app, all] of open) {
     const by = all.find(({ id }) => id === given.stepOf);
-    putRequests(db, app, afterDecision(all, 'stop', by));
+    putRequests(db, app, isDecision ? afterDecision(all, 'stop', by) : all);
   }
   return plan;
 }
@@ -1118,8 +1124,8 @@ function stop(db: Database, given: Stop, nowMs: number): PlanRow {
   const together = deployedTogether(db, app);
   // Otherwise the app and its processes would restart with different versions.
   if (together.some(isPending)) reopen(db, together);
-  for (const one of given.isAlone ? [] : processRows(db, app))
-    stop(db, { ...given, app: one.app }, nowMs);
+  for (const one of processRows(db, app))
+    if (!given.spared?.includes(one.app)) stop(db, { ...given, app: one.app }, nowMs);
   if (last.intent === 'stop') return last;
   const plan = keepsVersion ? last : withoutVersion(db, last);
   endPending(db, app, 'stopped', nowMs);

@@ -216,9 +216,14 @@ function afterSuccess(state, call, calls) {
 /** An `apply` says so if it cannot take back its first app, or if a newer `apply` has stopped the first version of that app. */
 function withApiLeft(state, call, calls) {
   const { message = '', details } = call.error ?? {};
-  const isStopped = details?.app === 'api' && call.outcome === 'replaced';
+  const hasNewer = calls.some((other) => other.hasApi && isEarlier(call, other));
+  // A killed client says nothing.
+  const isStopped =
+    call.outcome === 'unknown'
+      ? call.hasApi && hasNewer
+      : details?.app === 'api' && call.outcome === 'replaced';
   const hasReason = message.includes('A newer command for api')
-    ? calls.some((other) => other.hasApi && isEarlier(call, other))
+    ? hasNewer
     : calls.some((other) => other.hasLostServer !== undefined);
   const keepsApi = hasReason && message.includes('api was not rolled back');
   return [
@@ -290,6 +295,10 @@ function statesAfter(state, call, calls) {
   return isAdjustment(call) ? [state, next] : [state, ...stages];
 }
 
+/** A command that has given up waiting for its turn has changed as little as a refused one. */
+const wasTurnedAway = ({ outcome, error }) =>
+  outcome === 'refused' || error?.code === 'MESH_ERR_FABRIC_APP_RUNNING';
+
 /**
  * Commands take effect in the order of their requests, except that an adjustment may overtake one that deploys nothing, and
  * may be overtaken by one that stops nothing.
@@ -297,7 +306,7 @@ function statesAfter(state, call, calls) {
 function mustPrecede(a, b): boolean {
   if (!isEarlier(a, b)) return false;
   if (!overlaps(a, b) && a.outcome !== 'unknown') return true;
-  if (a.outcome === 'refused' || b.outcome === 'refused') return false;
+  if (wasTurnedAway(a) || wasTurnedAway(b)) return false;
   if ((isRemoval(a) || /^(env|secret)/.test(a.name)) && b.name === 'stop') return false;
   return isAdjustment(a) ? stopsApp(b) && isDecision(b) : isDeployment(a) || !isAdjustment(b);
 }
