@@ -97,7 +97,9 @@ function logOf({ own }: GroupParts, logs: readonly GroupLog[], message: Received
   const hasAllRoots = (log: GroupLog, at: number): boolean =>
     (at === 0 || log.status === 'invited') &&
     roots.isSubsetOf(new Set(stateOf(log).roots.map(({ id }) => id)));
-  return same.find(hasAllRoots) ?? same[0];
+  const [first] = same;
+  if (first?.status === 'joined' && isListed(stateOf(first), message)) return first;
+  return same.find(hasAllRoots) ?? first;
 }
 
 /** A peer that has none of its valid invitations may be in an excluded member's copy of the group. */

@@ -98,6 +98,11 @@ it.each([
     830_691,
     'exclude ann bob; invite ann di; rekey cy; leave ann; week di ed',
   ],
+  [
+    'a restored invitee that has joined by a text gets the history of a member',
+    850_479,
+    'say cy; settle; invite cy ed; exclude bob ann; settle; rekey cy; leave bob; meet; restore bob; restore ed',
+  ],
 ])('%s', async (_, seed, text) => {
   using code = openReleases();
   const steps = text.split('; ').map((step) => step.split(' '));

@@ -404,7 +404,11 @@ export class Play {
     for (const name of NAMES) texts.set(name, await this.#say(name));
     await this.#settle();
     for (const name of members) {
-      const shown = await world.shown(name);
+      let shown = await world.shown(name);
+      if ([...members].some((by) => !shown.includes(texts.get(by)))) {
+        await world.waitForLeases();
+        shown = await world.shown(name);
+      }
       for (const by of members)
         if (!shown.includes(texts.get(by))) this.#fail('unread', `${name} cannot read ${by}`);
     }
