@@ -14,7 +14,9 @@ const TARGET = `folder address ${PROGRESS}`;
 const SPORE_FILE = `file home ${PROGRESS}`;
 const POST = 'id text ttlSeconds replyTo isKept';
 
-const ORIGIN = fields('by onBehalfOf commit subject isChanged project shortNames request');
+const ORIGIN = fields(
+  'by onBehalfOf commit subject isChanged project shortNames packageName request',
+);
 const RUN = fields(
   'app min max strategy processes onlyData env variables restart anyName takesHosts rollbackTo',
   {

@@ -17,7 +17,7 @@ export const FABRIC_ERRORS = {
       'SHA-256, a number out of range, a missing or unknown field. Nothing was changed.',
   },
   MESH_ERR_FABRIC_NAME_MISMATCH: {
-    hint: 'Use the name of the spore, or allow another one with `--any-name`.',
+    hint: 'Use the name of the package, or allow another one with `--any-name`.',
     explain:
       "The name in the package's manifest differs from the app's name. Usually one of them is " +
       'mistyped, or the digest belongs to a different service. To run one package as several ' +

@@ -83,6 +83,8 @@ export interface Origin {
    * names of the project's services, including those that are not deployed yet.
    */
   readonly shortNames?: readonly string[];
+  /** The name in the `mesh.json` of a folder that a project file deploys under another name. Later deployments inherit it. */
+  readonly packageName?: string;
   /** Makes the change a step of a request from `openRequest`. It is not stored in the history. */
   readonly request?: string;
 }

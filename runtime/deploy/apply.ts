@@ -87,10 +87,12 @@ export function applyProject(
     const origin = dryRun ? {} : originToRecord(options.origin ?? (await originOf(dirname(file))));
 
     const previewed = await manifestsOf(context.home, previews);
+    const packageNames = new Map<string, string>();
     const project = await publishProject(
       written,
       file,
-      async ({ app, path, start, image }) => {
+      async ({ app, path, start, image, packageName }) => {
+        if (packageName !== undefined) packageNames.set(app, packageName);
         const source = { app, path, start, image, mesh };
         if (!dryRun)
           return start || image ? publishSource(context, source) : publishFile(context, path, app);
@@ -117,7 +119,12 @@ export function applyProject(
       const planned = stepsWithDependencies(project, seen, statuses, assignedAtMs, earlier);
       const steps = planned.steps.map((step) => {
         const isPrebuilt = isDigest(written.get(step.app)?.source ?? '');
-        return withGateOf(step, gates.get(step.app) ?? {}, isPrebuilt, before);
+        const [{ request }, packageName] = [step, packageNames.get(step.app)];
+        const named =
+          packageName === undefined
+            ? step
+            : { ...step, request: { ...request, origin: { ...request.origin, packageName } } };
+        return withGateOf(named, gates.get(step.app) ?? {}, isPrebuilt, before);
       });
       return { statuses, before, ...planned, steps };
     };

@@ -93,8 +93,10 @@ export async function waitForDeployment(
   const deadline = AbortSignal.timeout(timeoutMs);
   const abortSignal = signal ? AbortSignal.any([deadline, signal]) : deadline;
   let last: DeploymentProgress | undefined;
+  const onLost = () =>
+    note(options, `The deployment ${deploymentName(plan)} continues when the mesh starts again.`);
   try {
-    for await (last of stepsOf(mesh, plan, abortSignal))
+    for await (last of stepsOf(mesh, plan, abortSignal, onLost))
       onProgress?.({ type: 'deployment.progressed', progress: last });
   } catch (error) {
     if (!abortSignal.aborted) throw error;
@@ -122,6 +124,7 @@ async function* stepsOf(
   mesh: Pick<MeshControl, 'follow'>,
   { app, generation }: Plan,
   signal: AbortSignal,
+  onLost: () => void,
 ): AsyncGenerator<DeploymentProgress> {
   for (let disconnectedMs = Infinity; !signal.aborted; await pause(systemClock, RETRY_MS, signal))
     try {
@@ -132,10 +135,9 @@ async function* stepsOf(
       return;
     } catch (error) {
       disconnectedMs = Math.min(disconnectedMs, performance.now());
-      if (
-        performance.now() - disconnectedMs > REPLACED_MS ||
-        !RECONNECT_CODES.has(codeOf(error) ?? '')
-      )
-        throw error;
+      if (!RECONNECT_CODES.has(codeOf(error) ?? '')) throw error;
+      if (performance.now() - disconnectedMs <= REPLACED_MS) continue;
+      onLost();
+      throw error;
     }
 }

@@ -28,6 +28,8 @@ interface Source {
   readonly path: string;
   /** Undefined if the source is a prebuilt package. */
   readonly start: FoundStart | undefined;
+  /** The folder's own name, if the app has another. */
+  readonly packageName?: string;
   /** Present if the source is a container image. */
   readonly image?: ImageOptions;
 }
@@ -153,7 +155,14 @@ function sourceOf(file: string, app: string, project: Project): Source {
   const notes = [...(start.notes ?? []), ...(isFolder ? unusedLines(path, app, sharing) : [])];
   if (manifest.data === true && manifest.dataName === undefined)
     notes.push(...separateVolume(app, entry, sharing));
-  return { app, path, start: { ...start, manifest, ...(notes.length > 0 && { notes }) } };
+  const { name: packageName } = start.manifest;
+  const isRenamed = typeof packageName === 'string' && packageName !== app;
+  return {
+    app,
+    path,
+    start: { ...start, manifest, ...(notes.length > 0 && { notes }) },
+    ...(isRenamed && { packageName }),
+  };
 }
 
 /** A job or worker that inherits `data` from an app's folder usually expects that app's volume. */

@@ -26,6 +26,23 @@ import { volumeBlockerOf, blockerOf, formatBlocker } from './blockers.ts';
 export const unknownApp = (app: string) =>
   fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `There is no app named ${app}.`, { details: { app } });
 
+/** The error for an app without a plan, which may be in the release command of its first deployment. */
+export async function missingApp(mesh: MeshParts, app: string): Promise<CodedError> {
+  const requests = (await mesh.fabric.requests(app)).map((one) => mesh.requests.viewOf(one));
+  const first = requests.find(({ version }) => version !== undefined);
+  if (first === undefined) return unknownApp(app);
+  return fabricError(
+    'MESH_ERR_FABRIC_UNKNOWN_APP',
+    `${app} is not deployed yet. It is ${formatRequest(first)}.`,
+    {
+      hint: first.expires
+        ? formatLost(first)
+        : 'Try again when that has finished. `mesh ps` lists the release command.',
+      details: { app, requests },
+    },
+  );
+}
+
 /** The innermost state of an instance's state machine: `running.up.healthy` becomes `healthy`. */
 function instanceState({ tree }: MeshParts, { node: agent, instance }: InstanceRecord): string {
   const snapshot = tree.snapshotOf(instancePath(agent, instance));
@@ -303,18 +320,8 @@ export async function appStatus(
   instances?: readonly InstanceView[],
 ): Promise<AppStatus> {
   const requests = (await mesh.fabric.requests(app)).map((one) => mesh.requests.viewOf(one));
-  const first = requests.find(({ version }) => version !== undefined);
-  if (first && (await mesh.fabric.plan(app)) === null)
-    throw fabricError(
-      'MESH_ERR_FABRIC_UNKNOWN_APP',
-      `${app} is not deployed yet. It is ${formatRequest(first)}.`,
-      {
-        hint: first.expires
-          ? formatLost(first)
-          : 'Try again when that has finished. `mesh ps` lists the release command.',
-        details: { app, requests },
-      },
-    );
+  if (requests.length > 0 && (await mesh.fabric.plan(app)) === null)
+    throw await missingApp(mesh, app);
   const rows = instances ?? (await instanceRows(mesh, { app }));
   const all = viewOf(mesh, app);
   const stale = staleAgents(mesh, all, rows);

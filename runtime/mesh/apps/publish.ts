@@ -23,7 +23,7 @@ import { refuseWithoutData } from '../data/data-guards.ts';
 import { rescueDatabases } from '../data/rescue.ts';
 import { serverForVolume } from '../servers/drained.ts';
 import { refuseFullDisks } from '../server-api/server-views.ts';
-import { unknownApp } from './mesh-view.ts';
+import { missingApp } from './mesh-view.ts';
 import { release } from '../jobs/one-offs.ts';
 import { outdatedJobWarnings } from '../jobs/outdated-jobs.ts';
 import { authorizeChange, type NextVersion } from './authorize-change.ts';
@@ -34,9 +34,9 @@ import { processesFor, tiesFor } from './processes.ts';
 
 export const NO_SETTINGS: Configuration = { env: {}, secrets: {} };
 
-export async function planOf({ fabric }: MeshParts, app: string): Promise<Plan> {
-  const plan = await fabric.plan(app);
-  if (plan === null) throw unknownApp(app);
+export async function planOf(mesh: MeshParts, app: string): Promise<Plan> {
+  const plan = await mesh.fabric.plan(app);
+  if (plan === null) throw await missingApp(mesh, app);
   return plan;
 }
 

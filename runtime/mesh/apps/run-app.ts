@@ -117,6 +117,7 @@ async function resolvePackage(
 /** Whether a project file has already given the app a package of that name, as in a staging copy. */
 async function runsPackagesNamed(mesh: MeshParts, app: string, name: string): Promise<boolean> {
   const [[newest], plan] = [await mesh.fabric.history(app), await mesh.fabric.plan(app)];
+  if (newest?.origin?.packageName === name) return true;
   if (plan === null || newest?.origin?.project === undefined) return false;
   return (await manifestOf(mesh, plan.digest))?.name === name;
 }

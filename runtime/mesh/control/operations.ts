@@ -76,6 +76,7 @@ const origin = (z: Z) =>
       isChanged: z.boolean().optional(),
       project: z.string().optional(),
       shortNames: z.array(z.string()).optional(),
+      packageName: z.string().optional(),
       userSince: z.string().optional(),
       request: z.string().max(100).optional(),
     })

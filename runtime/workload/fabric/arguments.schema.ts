@@ -124,6 +124,7 @@ const originSchema: z.ZodType<Origin> = z.object({
   isChanged: z.boolean().exactOptional(),
   project: nameSchema.exactOptional(),
   shortNames: z.array(nameSchema).max(APPS_MAX).exactOptional(),
+  packageName: truncateTo(100).exactOptional(),
 });
 
 export const stopSchema = z.strictObject({

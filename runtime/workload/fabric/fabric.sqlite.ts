@@ -953,7 +953,9 @@ function originOf(db: Database, { app, digest }: PlanRow, given?: Origin): Origi
   const isInProject = (given?.project ?? newest?.origin?.project) !== undefined;
   const { shortNames: _wanted, ...author } = given ?? {};
   const scope = isInProject && nameScopeOf(rows.deploymentRows(db, app), given);
-  const origin = scope ? { ...author, ...scope } : given && author;
+  const { packageName = newest?.origin?.packageName } = author;
+  const inherited = { ...(scope || {}), ...(packageName !== undefined && { packageName }) };
+  const origin = scope || packageName !== undefined ? { ...author, ...inherited } : given && author;
   if (origin?.commit !== undefined) return origin;
   const earlier = rows.deploymentsOfDigest(db, app, digest);
   const known = earlier.find((row) => row.origin?.commit !== undefined);
@@ -963,6 +965,7 @@ function originOf(db: Database, { app, digest }: PlanRow, given?: Origin): Origi
     onBehalfOf: _onBehalfOf,
     project: _project,
     shortNames: _shortNames,
+    packageName: _packageName,
     ...commit
   } = known.origin;
   return { ...origin, ...commit };

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { expect, it } from 'vitest';
 import { exportProject, formatExport } from '../../../runtime/deploy/export.ts';
@@ -30,6 +30,7 @@ async function sharedRepository() {
   return {
     mesh,
     write,
+    folder,
     paths: homePaths(world.home),
     apply: (text: string, control = mesh) =>
       applyProject(control, { text, file: world.file('apps.toml') }),
@@ -87,6 +88,25 @@ it('keeps the gate of a project file with its app, whichever package runs', asyn
   expect(exported.apps[1].fields.edge.basicAuth).toHaveLength(1);
   expect(formatExport(exported)).not.toContain('{SHA}');
   expect((await apply(formatExport(exported))).apps.flatMap((one) => one.changes)).toEqual([]);
+});
+
+it('deploys a named folder as the app that a project file has made of it, and as no other', async () => {
+  await using world = await sharedRepository();
+  const { mesh, apply, answers, settled } = world;
+  const name = (text: string) => {
+    const path = `${world.folder}/mesh.json`;
+    writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), name: text }));
+  };
+  name('shop');
+  await apply(table('staging'));
+  await settled(mesh.restart('staging'));
+
+  world.write('v2');
+  name('shop');
+  await world.run('staging');
+  expect(await answers('staging')).toEqual(['v2', 'v2', 'v2']);
+  name('blog');
+  await expectRefusal(world.run('staging'), 'MESH_ERR_FABRIC_NAME_MISMATCH');
 });
 
 it('opens an app only for a project file that says so and succeeds', async () => {

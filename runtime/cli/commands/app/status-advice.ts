@@ -30,6 +30,9 @@ export async function adviceFor(
   const { partOf = app, dataName = app } = plan.ties ?? {};
   const canChange = [app, partOf, dataName].every((one) => !user || mayChange(user, one));
 
+  if (status.requests?.some(({ kind, isCancelled }) => kind === 'removal' && !isCancelled))
+    return [`${app} is being removed.`];
+
   const advice: string[] = [];
   if (state === 'stopped' && canChange) advice.push(`To start it again: ${startCommand(status)}`);
   if (FAILING_STATES.includes(state))

@@ -47,11 +47,16 @@ export const run: Run = async (invocation) => {
   if (app === undefined) await noteBackup(control, out);
   const request =
     app === undefined ? control.apps() : control.status(app).then((status) => [status]);
-  const [statuses, disks, problems] = await Promise.all([
+  const [statuses, disks, problems, releasing] = await Promise.all([
     withServerWarnings(invocation, request),
     disksOf(control),
     actorProblemsOf(control, app),
+    app === undefined ? releasingApps(control) : [],
   ]);
+  const firsts = releasing.filter((name) => !statuses.some((status) => status.app === name));
+  for (const name of firsts)
+    out.note(`${name} is not deployed yet. Its release command is running.`);
+  if (firsts.length > 0 && statuses.length === 0 && !out.json) return;
   const apps = statuses.map((status) => ({
     ...status,
     ...(disks.has(status.app) && { disk: disks.get(status.app) }),
@@ -62,6 +67,10 @@ export const run: Run = async (invocation) => {
   out.data(status, (status) => formatStatus(status, Date.now()));
   for (const advice of await adviceFor(status, control, invocation.cli)) out.note(advice);
 };
+
+/** An app has no status until the release command of its first deployment has ended. */
+const releasingApps = async (control: ControlClient): Promise<string[]> =>
+  (await control.ps()).filter(({ state }) => state === 'releasing').map(({ app }) => app);
 
 async function actorProblemsOf(control: ControlClient, app: string | undefined) {
   const problems = await control.actorProblems({ app }).catch((error: unknown) => {

@@ -1,5 +1,7 @@
 /** @module-tag slow */
+import { once } from 'node:events';
 import { rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { asUser } from '../../../../../runtime/mesh/access/current-user.ts';
 import type { User } from '../../../../../runtime/mesh/access/permissions.ts';
@@ -210,6 +212,33 @@ describe('the advice of `mesh status`', () => {
     );
     expect((await world.run('status')).stderr).toMatch(/ run mesh data init shop\.\n$/);
     expect(await world.run('data', 'init', 'shop')).toMatchObject({ exitCode: 0 });
+  });
+
+  it('names an app in its first release command, and advises nothing for one that is being removed', async () => {
+    await using world = await appWorld();
+    await using gate = createServer().listen(0, '127.0.0.1');
+    await once(gate, 'listening');
+    const slow = {
+      release: ['node', '-e', `net.connect(${gate.address().port}, '127.0.0.1').resume()`],
+    };
+    const releasing = async () => (await once(gate, 'connection'))[0];
+
+    const first = world.deploy('shop', shop(1, slow));
+    const firstRelease = await releasing();
+    expect((await world.run('status')).stderr).toBe(
+      'shop is not deployed yet. Its release command is running.\n',
+    );
+    expect((await world.run('restart', 'shop')).stderr).toContain('shop is not deployed yet.');
+    firstRelease.end();
+    await first;
+
+    const second = world.deploy('shop', shop(2, slow)).catch(() => undefined);
+    const secondRelease = await releasing();
+    const removal = world.run('rm', 'shop');
+    await untilState(world, 'shop', 'stopped');
+    expect((await world.run('status', 'shop')).stderr).toBe('shop is being removed.\n');
+    secondRelease.end();
+    await Promise.all([second, removal]);
   });
 
   it('names the server if it was given with --host', async () => {
