@@ -61,9 +61,10 @@ function assemble({ store }: GroupParts, part: Received, bytesMax: number): Rece
 
 /** The sender's key, and those that its updates show to be former ones. */
 function senderKeys({ from, updates }: Received): Set<string> {
+  const moves = updates.filter(({ type }) => type === 'move');
+  const movesTo = Map.groupBy(moves, ({ subjects }) => subjects[0]);
   const keys = new Set([from]);
-  for (const { type, by, subjects } of updates.toReversed())
-    if (type === 'move' && subjects.some((key) => keys.has(key))) keys.add(by);
+  for (const key of keys) for (const { by } of movesTo.get(key) ?? []) keys.add(by);
   return keys;
 }
 
@@ -328,7 +329,7 @@ async function take(
 
 function merge(draft: GroupDraft, message: Received, updates: GroupLog['updates']): void {
   const { from, kind } = message;
-  const { log, others } = draft;
+  const { log, others, isMember: wasMember } = draft;
   draft.set({ updates });
   const { state } = draft;
 
@@ -345,6 +346,10 @@ function merge(draft: GroupDraft, message: Received, updates: GroupLog['updates'
   // A peer that has not joined passes removals on without telling those whom they remove.
   if (state.missingAt(stateOf(log).heads).some(({ by }) => by !== from))
     for (const key of others) if (state.standingOf(key) !== 'member') draft.tell(key);
+  // Nobody took the notices of this peer while it was out, and its exclusions apply now.
+  if (!wasMember && draft.isMember)
+    for (const { type, subjects } of state.missingAt(message.heads))
+      if (type === 'exclude') for (const key of subjects) draft.tell(key);
   // A sender that has left will not greet its invitees.
   if (state.standingOf(from) === 'left')
     for (const key of draft.others) if (!others.includes(key)) draft.tell(key);

@@ -103,6 +103,16 @@ it.each([
     850_479,
     'say cy; settle; invite cy ed; exclude bob ann; settle; rekey cy; leave bob; meet; restore bob; restore ed',
   ],
+  [
+    'a peer that is invited again notifies those whom it had excluded',
+    860_706,
+    'exclude ann bob; exclude bob ann; moment; off bob; say cy; moment; rotate cy; ban ann ed; ban ann di; settle; meet; invite cy bob; off bob; say cy',
+  ],
+  [
+    'an invitee announces two key changes in reverse order',
+    860_743,
+    'invite ann di; leave cy; rekey di; block bob ann; rekey di; ban bob di',
+  ],
 ])('%s', async (_, seed, text) => {
   using code = openReleases();
   const steps = text.split('; ').map((step) => step.split(' '));
