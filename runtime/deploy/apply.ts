@@ -388,6 +388,20 @@ async function adjustmentsOf({ control, before, own }: Rollout) {
   };
 }
 
+/** Whether an app or a process would run without the project: the newest start or stop of others decides. */
+async function runsAfterUndo(rollout: Rollout, name: string): Promise<boolean> {
+  const { intent, generation = 0 } = rollout.before.plans.get(name) ?? {};
+  const { plan, deployments } =
+    (await rollout.control.apps()).find(({ app }) => app === name) ?? {};
+  // The stop of an app cancels the project instead. The mesh itself stops a process that a version lacks.
+  const stop = deployments?.find(
+    (one) => plan?.ties?.partOf && hasChange(one, 'stop') && one.origin?.by,
+  );
+  const sinceStop = stop?.generation ?? 0;
+  if (intent === 'run' && sinceStop <= generation) return true;
+  return (await adjustmentsOf(rollout))(name).some((one) => one.generation > sinceStop);
+}
+
 /** The counts of a request, with those that others have set since the comparison. */
 async function keptRanges(
   rollout: Rollout,
@@ -486,12 +500,13 @@ async function removeNew(rollout: Rollout, app: string): Promise<void> {
 }
 
 /** The settings without the project's changes. What someone else has changed since then stays. */
-async function settingsBefore(
-  { control, before }: Rollout,
+function settingsBefore(
+  { before }: Rollout,
   { plan, variables, replaced }: Published,
+  current: AppSettings,
 ) {
   const then = partsOf(settingsIn(before, plan.app));
-  const now = partsOf(await control.settings(plan.app));
+  const now = partsOf(current);
   const { env } = replaced ? partsOf(replaced) : then;
   const values = Object.keys({ ...env, ...now.env }).flatMap((name) => {
     const value = now.env[name] === variables[name] ? env[name] : now.env[name];
@@ -499,6 +514,14 @@ async function settingsBefore(
   });
   return withRunVariablesOf(then, { ...now, env: Object.fromEntries(values) });
 }
+
+/** Names only the variables that differ, so that a change to another one stays. */
+const changeTo = (env: Configuration['env'], current: AppSettings) => ({
+  env: Object.fromEntries(
+    Object.entries(env).filter(([name, value]) => current.env[name] !== value),
+  ),
+  remove: Object.keys(current.env).filter((name) => !Object.hasOwn(env, name)),
+});
 
 async function rollBack(rollout: Rollout, published: Published): Promise<void> {
   const { control, before, request } = rollout;
@@ -512,7 +535,11 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
   if (outcome === 'superseded' || outcome === 'stopped') return;
   const then = before.plans.get(app);
   if (then === undefined) {
-    const { env } = await settingsBefore(rollout, published);
+    const current = await control.settings(app);
+    const { env } = settingsBefore(rollout, published, current);
+    const origin = removalOrigin(rollout);
+    // A newer command would cancel a second step. A mesh of 0.5.0 needs two.
+    if (origin) return control.remove(app, false, changeTo(env, current), origin);
     await removeNew(rollout, app);
     await replaceVariables(control, app, env, stepOrigin(rollout));
     return;
@@ -534,7 +561,7 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
       `Its previous version admits clients that edge.${widened} now refuses.`,
     );
 
-  const { env: variables, once } = await settingsBefore(rollout, published);
+  const { env: variables, once } = settingsBefore(rollout, published, await control.settings(app));
   const previous = { app, digest, min, max, strategy, hosts, variables, anyName: true };
   // A process that the project has created gets the count of a new one.
   const created = Object.keys(before.manifests.get(digest)?.processes ?? {}).filter(
@@ -560,8 +587,7 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
     control.run({ ...undo, ...(rollbackTo && { rollbackTo }) }),
   );
   rollout.own.push(plan);
-  const runs = async (name: string): Promise<boolean> =>
-    before.plans.get(name)?.intent === 'run' || (await adjustmentsOf(rollout))(name).length > 0;
+  const runs = (name: string) => runsAfterUndo(rollout, name);
   // Hosts only change when a deployment succeeds.
   if ((await runs(app)) || !isDeepStrictEqual(hostsIn(now), hostsIn(then)))
     await waitForSuccess(rollout, plan);

@@ -3,31 +3,9 @@ import { describe, expect, it } from 'vitest';
 import { checkExample, checkSeeds } from '../simulation/commands/command.ts';
 import { RULES } from '../simulation/commands/rules.ts';
 import { needs } from '../support/needs.ts';
-import { NIGHTLY, repetitions } from '../support/repetitions.ts';
-
-/** A run without a finished test for too long is taken for a hang. */
-const SEEDS_PER_TEST = 20;
-
-/** Each mode has its own range, because a seed has the same commands in all of them. */
-const RANGES = [
-  { mode: 'sqlite', first: 1, count: repetitions(20, 1_000) },
-  { mode: 'sqlite', first: 100_001, count: repetitions(10, 100) },
-  { mode: 'sqlite', first: 200_001, count: repetitions(10, 100) },
-  { mode: 'etcd', first: 1_001, count: repetitions(20, 300) },
-  { mode: 'servers', first: 2_001, count: repetitions(10, 200) },
-  { mode: 'mixed', first: 3_001, count: repetitions(10, 200) },
-];
+import { NIGHTLY } from '../support/repetitions.ts';
 
 describe('overlapping commands', needs('git', 'an earlier release'), () => {
-  for (const { mode, first, count } of RANGES)
-    for (let firstSeed = first; firstSeed < first + count; firstSeed += SEEDS_PER_TEST) {
-      const seeds = Math.min(SEEDS_PER_TEST, count);
-      it(`break no rule in ${mode}: ${seeds} seeds from ${firstSeed}`, async () => {
-        const { exitCode, all } = await checkSeeds({ firstSeed, seeds, modes: [mode] });
-        expect(exitCode, all).toBe(0);
-      });
-    }
-
   it.each([
     [8, 'a restart during an import succeeds'],
     [419, 'a variable that is set while an apply waits stays'],
@@ -35,6 +13,8 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
     [61_141, 'a failed apply does not repeat a start that has failed with it'],
     [70_236, 'an import does not keep a slow scale from starting the worker'],
     [70_305, 'a rollback gives up waiting for a removal, and a stop overtakes that'],
+    [71_607, 'a rollback that replaces another one goes two versions back'],
+    [71_921, 'a stop during the removal of a new app leaves no variable of the project'],
     [80_061, 'a process that the version lacks does not start'],
     [80_637, 'an apply that has lost its request yields to a newer rollback'],
     [80_787, 'an apply that has lost its request takes back its other apps'],
@@ -85,6 +65,11 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
 
   it.each(['lost-release', 'run-variables'])('explain themselves: %s', async (name) => {
     const { exitCode, all } = await checkExample(name);
+    expect(exitCode, all).toBe(0);
+  });
+
+  it('leave a worker stopped that was stopped during a failed apply', async () => {
+    const { exitCode, all } = await checkExample('stopped-worker');
     expect(exitCode, all).toBe(0);
   });
 

@@ -106,9 +106,12 @@ export interface Fabric {
   /**
    * Deletes the app's plan, budget and history. Idempotent. Rejects with
    * MESH_ERR_FABRIC_APP_RUNNING while instances are recorded. With `keepsSettings` (default:
-   * false), its configuration is kept for a later deployment.
+   * false), its configuration is kept for a later deployment, with the change if one is given.
    */
-  removeApp(app: string, keepsSettings?: boolean): Promise<void>;
+  removeApp(
+    app: string,
+    keepsSettings?: boolean | Pick<ConfigurationChange, 'env' | 'remove'>,
+  ): Promise<void>;
   plan(app: string): Promise<Plan | null>;
   /** The configuration for a restart count. Default: that of the current or next instances. */
   configuration(app: string, restart?: number): Promise<Configuration | null>;

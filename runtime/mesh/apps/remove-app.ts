@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
-import type { Origin } from '../../../machines/workload/plan.ts';
+import type { ConfigurationChange, Origin } from '../../../machines/workload/plan.ts';
 import { isDeploying } from '../../../machines/workload/requests.ts';
 import { forgetAnnouncement } from '../../workload/actor-files.fs.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
@@ -32,7 +32,7 @@ export async function removeApp(
   mesh: MeshParts,
   app: string,
   withData = false,
-  keepsSettings = false,
+  keepsSettings: boolean | Pick<ConfigurationChange, 'env' | 'remove'> = false,
   origin?: Origin,
   signal?: AbortSignal,
 ): Promise<void> {

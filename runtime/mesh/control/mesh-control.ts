@@ -346,9 +346,16 @@ export interface MeshControl
   /**
    * Stops the app, waits for its instances and job runs to exit, and removes it. `withData` also
    * deletes its volume. `keepsSettings` keeps its variables and secrets for the next app with that
-   * name. Both default to false.
+   * name, and can be a change to those variables. Both default to false.
    */
-  remove(app: string, withData?: boolean, keepsSettings?: boolean, origin?: Origin): Promise<void>;
+  remove(
+    app: string,
+    withData?: boolean,
+    keepsSettings?:
+      | boolean
+      | { readonly env: AppSettings['env']; readonly remove: readonly string[] },
+    origin?: Origin,
+  ): Promise<void>;
   /**
    * Gives a command of several steps its place among the other commands for these apps. Yields an
    * ID once it may begin, which each step passes as `origin.request`. After a newer command has

@@ -216,7 +216,12 @@ export const MESH_API: SocketApi<MeshControl> = {
         z.strictObject({
           app: app(z),
           withData: z.boolean().optional(),
-          keepsSettings: z.boolean().optional(),
+          keepsSettings: z
+            .union([
+              z.boolean(),
+              z.strictObject({ env: variables(z), remove: z.array(z.string()) }),
+            ])
+            .optional(),
           origin: origin(z),
         }),
     },

@@ -231,6 +231,13 @@ class SqliteFabric implements Fabric {
 
   removeApp: Fabric['removeApp'] = async (app, keepsSettings) => {
     const name = checked('Removing an app', schema.nameSchema, app);
+    const given = {
+      env: {},
+      secrets: {},
+      remove: [],
+      ...(typeof keepsSettings === 'object' && keepsSettings),
+    };
+    const change = checked('Removing an app', schema.changeSchema, given);
     await this.#decide(TOPICS, (db) => {
       const alive = rows.instanceRows(db, { app: name });
       if (alive.length > 0)
@@ -243,7 +250,15 @@ class SqliteFabric implements Fabric {
       const requests = requestsOf(db, name);
       rows.forgetApp(db, name);
       putRequests(db, name, requests);
-      if (keepsSettings && settings) rows.putConfiguration(db, name, 0, settings);
+      if (keepsSettings && settings) {
+        const removal = requests.find(({ kind }) => kind === 'removal');
+        const { env, remove } = withoutNames(change, adjustedFor(requests, removal?.id));
+        const kept = {
+          ...without(settings.env, remove),
+          ...without(env, Object.keys(settings.secrets)),
+        };
+        rows.putConfiguration(db, name, 0, { ...settings, env: kept });
+      }
       rebalance(db);
     });
   };

@@ -1,5 +1,5 @@
 /**
- * Written histories for what the seeds do not check: warnings, and commands while a server is down.
+ * Written histories for what the seeds do not check: warnings, the stop of a worker, and commands while a server is down.
  * It replaces the timers of its process, and takes the name of an example.
  */
 import assert from 'node:assert/strict';
@@ -74,6 +74,38 @@ const EXAMPLES = {
     assert.match(await mesh('rollback', 'shop'), warning);
     await mesh('stop', 'shop');
     assert.match(await mesh('env', 'rm', 'shop', 'ONCE'), warning);
+  },
+
+  async 'stopped-worker'(product) {
+    for (const [step, commands, workers] of [
+      ['rollout', [], 1],
+      ['rollout', ['stop'], 0],
+      ['release', ['stop'], 0],
+      ['release', ['stop', 'restart'], 1],
+    ]) {
+      await using world = new World({ hasEtcd: false });
+      await world.start([product]);
+      const [alpha] = world.servers;
+      const mesh = (...args: string[]) => printedBy(alpha.command(args, CLIENT));
+      await printedBy(run(alpha, 1));
+      await mesh('stop', 'shop');
+      await mesh('restart', 'shop-worker');
+
+      world.pause = new Pause(step);
+      const apply = { name: 'apply', number: 2, kind: 'good', hasBadLast: true };
+      let result;
+      void perform(alpha, apply, false, CLIENT).then((value) => (result = value));
+      await runUntil(() => world.pause.isReached, COMMAND_MS);
+      for (const name of commands) {
+        void alpha.command([name, 'shop-worker'], CLIENT);
+        await runFor(1_000);
+      }
+      world.pause.resume();
+      await runUntil(() => result !== undefined, COMMAND_MS);
+      assert.match(result.error.message, /mail failed. All apps are in their previous state/);
+      const stored = await finish(world.stored(), 'A query');
+      assert.partialDeepStrictEqual(stored, { intent: 'stop', version: 1, workers });
+    }
   },
 };
 

@@ -142,7 +142,7 @@ const EFFECTS = {
 /** The states between the steps of a command that the client performs in several calls. */
 const STAGES = {
   apply(state, call, bare) {
-    // It takes back a new app in two steps: the app, and then its variables.
+    // Without its request, it takes back a new app in two steps: the app, and then its variables.
     const unset = !exists(state) && {
       ...state,
       variables: [`FILE_${call.number}`],
@@ -209,8 +209,12 @@ function afterSuccess(state, call, calls) {
   // Of two rollbacks at once, the second may also take the place of the first.
   const onlyCancels =
     !isRollback(previous) && previous.outcome === 'replaced' && unfinished.includes(previous);
+  // If neither names a generation, the second may go back from the target of the first, which exits with 6.
+  const goesFurther =
+    previous.name === 'rollback' && previous.outcome === 'replaced' && overlaps(previous, call);
   // A request that has not been published ends with its server, and then there is nothing to cancel.
-  return onlyCancels && !previous.hasLostServer ? [state] : [state, next];
+  if (onlyCancels && !previous.hasLostServer) return [state];
+  return [state, next, goesFurther && next && rolledBack(next)];
 }
 
 /** An `apply` says so if it cannot take back its first app, or if a newer `apply` has stopped the first version of that app. */
