@@ -15,6 +15,7 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
     [70_305, 'a rollback gives up waiting for a removal, and a stop overtakes that'],
     [71_607, 'a rollback that replaces another one goes two versions back'],
     [71_921, 'a stop during the removal of a new app leaves no variable of the project'],
+    [73_455, 'the undo of an apply removes a process before a later import'],
     [80_061, 'a process that the version lacks does not start'],
     [80_637, 'an apply that has lost its request yields to a newer rollback'],
     [80_787, 'an apply that has lost its request takes back its other apps'],

@@ -62,14 +62,21 @@ export function openRequest(db: Database, app: string, given: OpenRequest): bool
   const { stepOf, ...alone } = given;
   const open = requestsOf(db, app);
   // The steps for a Procfile process belong to the request of its app.
-  const ofParent = requestsOf(db, parentOf(db, app)).find(({ id }) => id === stepOf);
+  const parents = requestsOf(db, parentOf(db, app));
+  const ofParent = parents.find(({ id }) => id === stepOf);
   const isOfParent =
     ofParent?.fate === undefined && ofParent && !open.some(({ id }) => id === stepOf);
   // A project cancels the pending deployment, and may then ask for the same version.
   const pending = given.kind === 'project' ? rows.pendingDeployment(db, app) : undefined;
   const request = { ...(isOfParent ? alone : given), ...(pending && { released: pending.digest }) };
-  const all = withRequest(open, request);
-  if (all === undefined) return false;
+  // They also have its place, or they would wait for a later command that waits for their app.
+  const later = isOfParent ? parents.slice(parents.indexOf(ofParent) + 1) : [];
+  const at = open.findIndex((one) =>
+    later.some(({ id, stepOf: of }) => id === one.id && of !== stepOf),
+  );
+  const placed = withRequest(at === -1 ? open : open.slice(0, at), request);
+  if (placed === undefined) return false;
+  const all = at === -1 ? placed : [...placed, ...open.slice(at)];
   if (all.length > REQUESTS_PER_APP_MAX)
     throw fabricError(
       'MESH_ERR_FABRIC_FULL',
