@@ -200,6 +200,13 @@ function afterSuccess(state, call, calls) {
         (other) => isDeployment(other) && (overlaps(other, call) || other.outcome === 'unknown'),
       ) && state,
     ];
+  // An app can be stopped until its removal has ended.
+  if (
+    !next &&
+    call.name === 'stop' &&
+    calls.some((other) => isRemoval(other) && overlaps(other, call))
+  )
+    return [state];
   const unfinished = unfinishedAt(call, calls);
   if (unfinished.length === 0 || !isDecision(call)) return [next];
   // A first deployment can be cancelled although its app does not exist yet.
