@@ -66,6 +66,7 @@ export class OutagePeer {
   readonly #home: string;
   #store!: Awaited<ReturnType<typeof openPeerStore>>;
   #backup = new Map<string, Buffer>();
+  #restoredAtMs = 0;
   #party: PartyClock | undefined;
   #stopListening: (() => void)[] = [];
 
@@ -106,7 +107,10 @@ export class OutagePeer {
     else await this.#crashStore();
     for (const path of this.#storeFiles()) rmSync(path, { force: true });
     for (const [path, bytes] of this.#backup) writeFileSync(path, bytes, { mode: 0o600 });
-    await this.openStore();
+    // The rows after a restore follow from the time, which always passes between two real restores.
+    const nowMs = this.#world.clock.now();
+    this.#restoredAtMs = Math.max(nowMs, this.#restoredAtMs + 1);
+    await this.openStore(this.#restoredAtMs - nowMs);
   }
 
   /** Closes the store while its folder is out of reach, so that the stamp file stays as a crash leaves it. */
@@ -121,8 +125,9 @@ export class OutagePeer {
     return ['', '-wal'].map((suffix) => peerPaths(this.#home).store + suffix);
   }
 
-  async openStore(): Promise<void> {
-    const { clock, random } = this.#world;
+  async openStore(aheadMs = 0): Promise<void> {
+    const { random } = this.#world;
+    const clock = aheadMs > 0 ? new PartyClock(this.#world.clock, aheadMs) : this.#world.clock;
     const time = { boot: () => null, isTimeKnown: () => true };
     const path = this.isRestorable ? peerPaths(this.#home).store : ':memory:';
     this.#store = await openPeerStore({ path, clock, random, ...time });

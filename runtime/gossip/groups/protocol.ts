@@ -8,10 +8,10 @@ import { FUTURE_SKEW_MS } from '../../../machines/gossip/limits.ts';
 import { groupsIn, isGroupName, KEYS_MAX, writeGroup } from '../peer/groups.ts';
 import { decodeText, rowsOf, type RowParts } from '../peer/rows.ts';
 import type { GroupLog } from '../store/group-store.ts';
-import { GroupDraft, type GroupParts } from './draft.ts';
+import { emptyLog, GroupDraft, type GroupParts } from './draft.ts';
 import { sendState, textIn } from './earlier-releases.ts';
 import { receive, type Received } from './exchange.ts';
-import { readingKeys } from './log.ts';
+import { readingKeys, stateOf } from './log.ts';
 import { accessTest, BATCH_MAX, confirm, keyFinder, opens, releaseWithheld } from './reading.ts';
 import { inTurn, joinedLog, joinedLogs } from './turn.ts';
 import { formerKeyIn, isGroupMessage, openMessage, secretId } from './wire.ts';
@@ -20,6 +20,9 @@ import { formerKeyIn, isGroupMessage, openMessage, secretId } from './wire.ts';
 export const GREET_EVERY_MS = 24 * 60 * 60_000;
 /** Each `mesh sync` may be a start, and frequent greetings would fill an absent member's inbox. */
 const GREET_AT_START_MS = 60 * 60_000;
+
+/** The name in a request for every group that lists its sender. */
+const ANY_GROUP = '*';
 
 export const groupProtocol = (parts: GroupParts): GroupProtocol => ({
   isUpdate: isGroupMessage,
@@ -39,6 +42,12 @@ async function accept(parts: GroupParts, envelope: Envelope): Promise<boolean> {
   const blocked = (await store.rules()).filter(({ rule }) => rule === 'blocked');
   if (blocked.some(({ peerId }) => peerId === envelope.header.sender_id)) return true;
   const message = openMessage(own, envelope);
+  if (message?.name === ANY_GROUP) {
+    await inTurn(parts, async () => {
+      for (const log of await joinedLogs(parts)) await repeatHistory(parts, log, message);
+    });
+    return true;
+  }
   if (message === undefined || !isGroupName(message.name)) return false;
 
   return inTurn(parts, async () => {
@@ -54,10 +63,15 @@ async function accept(parts: GroupParts, envelope: Envelope): Promise<boolean> {
 async function answerSuccessor(parts: GroupParts, request: Received): Promise<void> {
   const { name, from } = request;
   const log = (await joinedLogs(parts)).find((one) => one.name === name);
-  const draft = log && new GroupDraft(parts, log);
-  if (!draft?.isMember || draft.state.named.includes(from)) return;
+  if (log && !stateOf(log).named.includes(from)) await repeatHistory(parts, log, request);
+}
 
-  const listed = formerKeyIn(draft.others, request);
+async function repeatHistory(parts: GroupParts, log: GroupLog, request: Received): Promise<void> {
+  const draft = new GroupDraft(parts, log);
+  if (!draft.isMember) return;
+
+  const { others } = draft;
+  const listed = others.includes(request.from) ? request.from : formerKeyIn(others, request);
   if (listed === undefined || !(await draft.isDue(listed, 'history'))) return;
   draft.forgetSent((key) => key === listed);
   // After a restore, it has less than it once confirmed.
@@ -123,6 +137,20 @@ async function compareWithAuthor(parts: GroupParts, envelope: Envelope, hasKey: 
   }
 }
 
+/** A contact's message for an unknown group shows that this peer has lost an invitation, as in a restore. */
+async function askForGroups(parts: GroupParts, sender: string): Promise<void> {
+  const { store } = parts;
+  const find = await keyFinder(parts);
+  if ((await store.groupLogs()).some((log) => find(stateOf(log).named, sender).length > 0)) return;
+  if (!(await store.peers()).some(({ peerId }) => peerId === sender)) return;
+
+  const { [sender]: key } = await store.keysOf([sender]);
+  const draft = new GroupDraft(parts, emptyLog(ANY_GROUP));
+  if (key === undefined || !(await draft.isDue(key, 'groups'))) return;
+  draft.tell(key, 'request');
+  await draft.commit();
+}
+
 /** Exchanges heads with the members of each group that has not done so for `everyMs`. */
 export async function greet(parts: GroupParts, everyMs: number): Promise<void> {
   const nowMs = parts.clock.now();
@@ -183,6 +211,7 @@ export function followGroups(
     if (own.isOwn(envelope.header.sender_id)) return;
     const hasKey = await isReadable(parts, envelope);
     if (!hasKey && opens(parts, invited, envelope)) await confirm(parts, [envelope]);
+    else if (!hasKey) await inTurn(parts, () => askForGroups(parts, envelope.header.sender_id));
     await inTurn(parts, () => compareWithAuthor(parts, envelope, hasKey));
   };
   const scan = async (): Promise<void> => {

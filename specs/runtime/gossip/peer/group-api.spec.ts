@@ -197,6 +197,20 @@ describe('a restored member', { tags: ['slow'] }, () => {
     expect((await at.ann.api.info()).groups).toEqual(groups);
   });
 
+  it("gets a lost invitation again at a contact's next message", async () => {
+    await using at = await lossyWorld();
+    await change(at.ann, 'create');
+    at.relay.loses = () => true;
+    await inSteps(at, () => change(at.ann, 'invite', at.bob));
+    at.relay.loses = ({ header }) => header.kind === 'direct';
+    await inSteps(
+      at,
+      () => say(at.ann, 'first'),
+      () => change(at.bob, 'join'),
+    );
+    expect(await heard(at.bob)).toEqual(['first']);
+  });
+
   it('gets the key after each restore', async () => {
     await using at = await joined();
     const restore = await backUpBob(at);
