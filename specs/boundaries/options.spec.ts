@@ -21,6 +21,10 @@ const API = { ...supervisor, ...platform, ...testing, ...client };
 /** The objects that are not checked here, each with the reason. */
 const EXEMPT = [
   [
+    /^MeshControl\.remove\(2\)$/,
+    'a change of variables, whose two keys the control socket requires',
+  ],
+  [
     /^(flowToMermaid|lineOf|checkRelease)\(0\)|^Typed\w+\.\w+\(0\)|^TypedTree\.ask\(1\)|\.event$/,
     'data that the library made, a path or an event',
   ],

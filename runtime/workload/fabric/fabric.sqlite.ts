@@ -969,7 +969,7 @@ function originOf(db: Database, { app, digest }: PlanRow, given?: Origin): Origi
   const { shortNames: _wanted, ...author } = given ?? {};
   const scope = isInProject && nameScopeOf(rows.deploymentRows(db, app), given);
   const { packageName = newest?.origin?.packageName } = author;
-  const inherited = { ...(scope || {}), ...(packageName !== undefined && { packageName }) };
+  const inherited = { ...scope, ...(packageName !== undefined && { packageName }) };
   const origin = scope || packageName !== undefined ? { ...author, ...inherited } : given && author;
   if (origin?.commit !== undefined) return origin;
   const earlier = rows.deploymentsOfDigest(db, app, digest);

@@ -232,7 +232,7 @@ describe('the advice of `mesh status`', () => {
     firstRelease.end();
     await first;
 
-    const second = world.deploy('shop', shop(2, slow)).catch(() => undefined);
+    const second = expect(world.deploy('shop', shop(2, slow))).rejects.toThrow('newer command');
     const secondRelease = await releasing();
     const removal = world.run('rm', 'shop');
     await untilState(world, 'shop', 'stopped');
