@@ -877,8 +877,7 @@ function publish(
   // A serving app keeps its current hosts until the deployment succeeds. This includes hosts that
   // this deployment takes from another app.
   const isKept = wantedHosts === null || rows.lastSucceeded(db, request.app) !== undefined;
-  const isFree = (claim: HostClaim): boolean =>
-    !rows.planRows(db).some(({ app, hosts }) => app !== request.app && hasClaim(hosts, claim));
+  const isFree = (claim: HostClaim): boolean => isFreeFor(db, request.app, claim);
   const hosts = (isKept ? last?.hosts : wantedHosts?.filter(isFree)) ?? [];
 
   const ties = wantedTies ?? last?.ties ?? {};
@@ -1161,13 +1160,41 @@ function putStop(db: Database, last: PlanRow, origin: Origin | undefined, nowMs:
   return plan;
 }
 
+const isFreeFor = (db: Database, app: string, claim: HostClaim): boolean =>
+  !rows.planRows(db).some((other) => other.app !== app && hasClaim(other.hosts, claim));
+
+/** An app that has never succeeded gets its hosts at once, so a cancelled deployment has to give them back. */
+function hostsAt(
+  db: Database,
+  { app, hosts = [] }: PlanRow,
+  generation: number,
+): readonly HostClaim[] {
+  if (rows.lastSucceeded(db, app) !== undefined) return hosts;
+  const earlier = rows
+    .deploymentRows(db, app)
+    .find((one) => one.generation <= generation && one.hosts);
+  return earlier?.hosts?.filter((claim) => isFreeFor(db, app, claim)) ?? [];
+}
+
 /** Takes an unfinished version out of a plan, and stores the settings that remain. A first version stays. */
 function withoutVersion(db: Database, last: PlanRow): PlanRow {
   const settled = settledOf(db, last.app);
   if (settled?.base === undefined) return last;
   const { base, min, max, configuration } = settled;
   const { app, digest, version, restart, strategy, nutrients } = base;
-  const plan = { ...last, digest, version, restart, min, max, strategy, nutrients };
+  const { hosts: _hosts, ...kept } = last;
+  const hosts = hostsAt(db, last, base.generation);
+  const plan = {
+    ...kept,
+    digest,
+    version,
+    restart,
+    min,
+    max,
+    strategy,
+    nutrients,
+    ...(hosts.length > 0 && { hosts }),
+  };
   if (isDeepStrictEqual(configuration, rows.configurationRow(db, app, restart) ?? NO_SETTINGS))
     return plan;
   const [issued, ties] = [last.restartsIssued + 1, rows.tiesRow(db, app, restart)];
