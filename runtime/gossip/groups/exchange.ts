@@ -301,7 +301,7 @@ async function take(
     return true;
   }
 
-  // Members take updates from whoever shows its invitation. So a copy of the group that may lack an exclusion
+  // Members take updates from any peer that shows its invitation. So a copy of the group that may lack an exclusion
   // which this peer has heard of gets that invitation only from its author.
   const replaced = isDropped && !isMember ? invitationsIn(own, log) : (log.formerInvitations ?? []);
   const held = new Set([
