@@ -40,6 +40,8 @@ describe('Views', () => {
   };
 
   function viewsOf(state, users, view) {
+    // With a frozen clock, the size of the state alone decides which clients share a check.
+    vi.spyOn(performance, 'now').mockReturnValue(0);
     const onEdit = vi.fn();
     const clients = users.map((user) => ({ user }));
     const seenAt = new Views({ view }, onEdit).forClients(state, clients, () => true);
@@ -64,7 +66,6 @@ describe('Views', () => {
   });
 
   it('notices a reordering that the next client of a crowd undoes', () => {
-    vi.spyOn(performance, 'now').mockReturnValue(0);
     const users = Array.from({ length: 12 }, () => 'ann');
     // oxlint-disable-next-line unicorn/no-array-reverse -- The change in place is what is tested.
     const { views } = viewsOf(stateOf(), users, ({ rows }) => rows.reverse()[0].n);
