@@ -187,6 +187,19 @@ function isAdmitted(before: State, merged: GroupLog['updates'], message: Receive
   return state?.members.has(message.from) === true && hasSeat(state, message, after);
 }
 
+/** Whether the sender is out by an exclusion that this peer has no right to give up, because it is another peer's. */
+function isExcludedByOthers(own: OwnKeys, state: State, message: Received): boolean {
+  const identities = new Set(senderKeys(message).values().map(state.identityOf));
+  const isSender = (key: string) =>
+    identities.has(state.identityOf(key)) && state.standingOf(key) === 'excluded';
+  return state
+    .missingAt([])
+    .some(
+      ({ type, by, subjects }) =>
+        type === 'exclude' && !own.isOwn(memberId(by)) && subjects.some(isSender),
+    );
+}
+
 /** The IDs of this peer's valid invitations in a log, and in the logs that it has replaced. */
 function invitationsIn(own: OwnKeys, log: GroupLog): string[] {
   const seats = own.keys.flatMap(({ publicKey }) => stateOf(log).seatsOf(hexOf(publicKey)));
@@ -285,6 +298,9 @@ async function take(
     return take(parts, known, message);
   } else if (isDropped && !hasOtherRoot && !draft.isMember) {
     // Of two copies that have excluded each other's members, `join` enters the one of the newest invitation.
+    // That needs a valid invitation in each: a peer that is out has no side to change.
+    const isOut = ownKeyIn(own, draft.state) === undefined;
+    if (isOut && isExcludedByOthers(own, draft.state, message)) return true;
     if (limitedStateOf({ updates }, STEPS_MAX)?.members.has(from) !== true) return true;
     if (log.status === 'joined') draft.set({ status: 'invited' });
   } else {
