@@ -18,6 +18,7 @@ import {
   hasChange,
   keptByUndo,
   setsVersion,
+  wasReleased,
 } from '../../machines/workload/unfinished.ts';
 import type { AppSettings, MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
@@ -48,6 +49,8 @@ import { runningImage } from './running-image.ts';
 import { publishProject, withSecrets } from './sources.ts';
 import { isOvertaken, openSteps, type Steps } from './steps-request.ts';
 import { countsIn, hostsIn, settingsIn, type MeshState, type Step } from './steps.ts';
+
+const RELEASE_FAILED = 'MESH_ERR_FABRIC_RELEASE';
 
 /** `timeoutMs` applies to each app. */
 export interface ApplyProjectOptions extends WaitOptions {
@@ -295,7 +298,7 @@ export async function rollOut(
         await restoreProcess(rollout, { ...one, missingSecrets: [] }).catch((error: unknown) =>
           left.push(`${one.app} was not rolled back: ${asCoded(error).message}`),
         );
-      const isReleaseFailed = codeOf(cause) === 'MESH_ERR_FABRIC_RELEASE';
+      const isReleaseFailed = codeOf(cause) === RELEASE_FAILED;
       // A failed release command leaves a new app behind, without instances.
       if (isReleaseFailed && !rollout.before.plans.has(app))
         await removeNew(rollout, app).catch((error: unknown) => {
@@ -569,6 +572,18 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
     );
 
   const { env: variables, once } = settingsBefore(rollout, published, await control.settings(app));
+  // To put back a version whose release command has failed would repeat that command.
+  const isUnreleased =
+    deployments.some((one) => one.digest === digest && one.reason?.code === RELEASE_FAILED) &&
+    !wasReleased(deployments, digest);
+  if (isUnreleased && !(await runsAfterUndo(rollout, app))) {
+    await stopAgain(rollout, app, before.manifests.get(now.digest)?.processes ?? {});
+    await replaceVariables(control, app, variables, stepOrigin(rollout));
+    throw deployError(
+      'MESH_ERR_CLI_PROJECT_FAILED',
+      'It is stopped with the new version, because the release command of the previous one has failed.',
+    );
+  }
   const previous = { app, digest, min, max, strategy, hosts, variables, anyName: true };
   // A process that the project has created gets the count of a new one.
   const created = Object.keys(before.manifests.get(digest)?.processes ?? {}).filter(
@@ -594,16 +609,19 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
     control.run({ ...undo, ...(rollbackTo && { rollbackTo }) }),
   );
   rollout.own.push(plan);
-  const runs = (name: string) => runsAfterUndo(rollout, name);
+  const runs = () => runsAfterUndo(rollout, app);
   // Hosts only change when a deployment succeeds.
-  if ((await runs(app)) || !isDeepStrictEqual(hostsIn(now), hostsIn(then)))
+  if ((await runs()) || !isDeepStrictEqual(hostsIn(now), hostsIn(then)))
     await waitForSuccess(rollout, plan);
-  if (await runs(app)) return;
+  if (!(await runs())) await stopAgain(rollout, app, processes);
+}
 
-  // The stop of an app also stops the processes that run without it.
+/** The stop of an app also stops its processes, so this starts those again that run without it. */
+async function stopAgain(rollout: Rollout, app: string, processes: object): Promise<void> {
+  const { control } = rollout;
   const alone: string[] = [];
   for (const one of Object.keys(processes).map((name) => processApp(app, name)))
-    if (await runs(one)) alone.push(one);
+    if (await runsAfterUndo(rollout, one)) alone.push(one);
   await control.stopApp(app, stepOrigin(rollout));
   for (const one of alone)
     await waitForSuccess(rollout, await control.restart(one, stepOrigin(rollout)));
