@@ -109,11 +109,6 @@ it.each([
     'exclude ann bob; exclude bob ann; moment; off bob; say cy; moment; rotate cy; ban ann ed; ban ann di; settle; meet; invite cy bob; off bob; say cy',
   ],
   [
-    'an excluded invitee does not join the copy of a member whom it knows to be excluded',
-    920_195,
-    'exclude ann cy; off cy; moment; invite ann ed; invite bob ed; exclude ann bob; exclude ann ed',
-  ],
-  [
     'an invitee announces two key changes in reverse order',
     860_743,
     'invite ann di; leave cy; rekey di; block bob ann; rekey di; ban bob di',

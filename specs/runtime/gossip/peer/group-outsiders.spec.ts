@@ -392,3 +392,28 @@ it(
     expect(await listAt(bob, at)).toEqual(['ann']);
   },
 );
+
+it(
+  'an excluded invitee cannot join the copy of a member whom it knows to be excluded',
+  { tags: ['slow'] },
+  async () => {
+    await using at = await lossyWorld('cy');
+    const [ann, bob, cy] = at.peers;
+    await bob.api.addPeer({ publicKey: keyOf(cy), name: 'cy' });
+    await cy.api.addPeer({ publicKey: keyOf(bob), name: 'bob' });
+    await found(at, ann, bob);
+    await change(ann, 'invite', cy);
+    await change(ann, 'rotate', bob);
+    await change(ann, 'rotate', cy);
+    await change(bob, 'invite', cy);
+    await change(bob, 'rotate', ann);
+    await at.run([ann, cy]);
+    await at.run(at.peers);
+    await expect(change(cy, 'join')).rejects.toMatchObject({ code: 'MESH_ERR_PEER_GROUP' });
+
+    await change(ann, 'invite', cy);
+    await at.run(at.peers);
+    await change(cy, 'join');
+    expect(await listAt(cy, at)).toEqual(['ann']);
+  },
+);
