@@ -7,6 +7,7 @@ import { ROOT } from '../../compat/releases.ts';
 import { perform } from './commands.ts';
 import { Pause } from './pause.ts';
 import { loadProduct } from './product.ts';
+import { versionOf } from './programs.ts';
 import { separateProcesses } from './server.ts';
 import { finish, runFor, runUntil, useVirtualTime } from './virtual-time.ts';
 import { World } from './world.ts';
@@ -74,6 +75,38 @@ const EXAMPLES = {
     assert.match(await mesh('rollback', 'shop'), warning);
     await mesh('stop', 'shop');
     assert.match(await mesh('env', 'rm', 'shop', 'ONCE'), warning);
+  },
+
+  async 'joining-worker'(product) {
+    for (const [kind, isEarly, expected] of [
+      ['good', false, { version: 2, once: '2', workers: 1 }],
+      ['good', true, { version: 2, once: '2', workers: 1 }],
+      ['late-worker', true, { version: 1, once: undefined, workers: 0 }],
+    ]) {
+      await using world = new World({ hasEtcd: false });
+      await world.start([product]);
+      const [alpha] = world.servers;
+      const mesh = (...args: string[]) => printedBy(alpha.command(args, CLIENT));
+      const restart = () => alpha.command(['restart', 'shop-worker'], CLIENT);
+      await printedBy(run(alpha, 1));
+
+      world.pause = new Pause('rollout');
+      void run(alpha, 2, { kind, hasOnce: true });
+      await runUntil(() => world.pause.isReached, COMMAND_MS);
+      void alpha.command(['stop', 'shop-worker'], CLIENT);
+      await runFor(1_000);
+      if (isEarly) void restart();
+      await runFor(1_000);
+      world.pause.resume();
+      await runFor(COMMAND_MS);
+      if (!isEarly) await printedBy(restart());
+
+      assert.partialDeepStrictEqual(await finish(world.stored(), 'A query'), expected);
+      if (expected.workers === 0) await mesh('restart', 'shop-worker');
+      const [web, worker] = [world.running('web'), world.running('worker')];
+      const settingsOf = (one) => [versionOf(one), one.env.ONCE];
+      assert.deepEqual(worker.map(settingsOf), web.map(settingsOf));
+    }
   },
 
   async 'stopped-worker'(product) {
