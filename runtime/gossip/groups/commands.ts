@@ -33,7 +33,13 @@ function whyOut({ own }: RowParts, log: GroupLog): string {
       : standing === 'left'
         ? `This peer has left the group ${log.name}`
         : `This peer's invitation to the group ${log.name} is no longer valid`;
-  return `${what}. Ask a member for a new invitation.`;
+  const mayBeSplit = state.named.some(
+    (key) => !own.isOwn(memberId(key)) && state.standingOf(key) === 'excluded',
+  );
+  const split = mayBeSplit
+    ? ' If the inviter was excluded from that group, it must use a new group name.'
+    : '';
+  return `${what}. Ask a member for a new invitation.${split}`;
 }
 
 /** The keys under which a group lists a peer. The list may have missed the peer's key change. */

@@ -6,14 +6,14 @@ import type { ConfigureRequest, ScaleRequest } from '../control/mesh-control.ts'
 import { rescueDatabases } from '../data/rescue.ts';
 import { authorizeChange } from './authorize-change.ts';
 import type { Checked } from './requests.ts';
-import { versionToStart } from './processes.ts';
+import { refuseRetired } from './processes.ts';
 import { planOf, publish, missingSettings } from './publish.ts';
 
 export function scaleApp(mesh: MeshParts, { app, min, max, origin }: ScaleRequest): Promise<Plan> {
   return publish(mesh, { app, kind: 'adjustment', origin }, async () => {
     const plan = await planOf(mesh, app);
-    const digest = max > 0 ? await versionToStart(mesh, plan) : plan.digest;
-    const { strategy, intent } = plan;
+    if (max > 0) await refuseRetired(mesh, plan);
+    const { digest, strategy, intent } = plan;
     const request = { app, digest, min, max, strategy, ...(origin && { origin }) };
     return { request, names: [rangeName(app)], ...(intent === 'run' && { counts: null }) };
   });
@@ -22,8 +22,8 @@ export function scaleApp(mesh: MeshParts, { app, min, max, origin }: ScaleReques
 export function restartApp(mesh: MeshParts, app: string, origin?: Origin): Promise<Plan> {
   return publish(mesh, { app, kind: 'adjustment', origin }, async () => {
     const plan = await planOf(mesh, app);
-    const digest = await versionToStart(mesh, plan);
-    const { strategy, min, max } = plan;
+    await refuseRetired(mesh, plan);
+    const { digest, strategy, min, max } = plan;
     return {
       request: { app, digest, min, max, strategy, restart: true, ...(origin && { origin }) },
     };

@@ -39,16 +39,10 @@ const manifestOfOther = ({ repo }: MeshParts, { digest }: Plan) =>
 export const processesOf = async (mesh: MeshParts, app: string): Promise<readonly Plan[]> =>
   (await plansOf(mesh)).filter(({ ties }) => ties?.partOf === app);
 
-/** A stopped process starts with its app's version, and stays stopped if that version lacks it. */
-export async function versionToStart(
-  { fabric, repo }: MeshParts,
-  { app, intent, digest, ties }: Plan,
-): Promise<Digest> {
+/** A process that its app's version lacks stays stopped, because it would run an earlier version. */
+export async function refuseRetired({ fabric }: MeshParts, { app, intent, digest, ties }: Plan) {
   const parent = intent === 'stop' && ties?.partOf ? await fabric.plan(ties.partOf) : null;
-  if (parent === null || parent.digest === digest) return digest;
-  const { processes = {} } = await repo.manifest(parent.digest);
-  if (Object.keys(processes).some((name) => processApp(parent.app, name) === app))
-    return parent.digest;
+  if (parent === null || parent.digest === digest) return;
   throw fabricError(
     'MESH_ERR_FABRIC_UNKNOWN_APP',
     `Cannot start ${app}: version ${parent.version} of ${parent.app} has no such process.`,

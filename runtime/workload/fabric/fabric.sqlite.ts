@@ -795,14 +795,10 @@ function publishApp(
   nowMs: number,
   { isDeployment = false, isScale = false } = {},
 ): PlanRow {
-  const { processes, ...given } = request;
-  const stored = rows.planRow(db, request.app);
-  const app = (request.ties ?? stored?.ties)?.partOf ?? request.app;
-  // A process that has missed its app's version shares the fate of that version.
-  const isJoining = app !== request.app && stored !== undefined && stored.digest !== given.digest;
-  const own = isJoining ? { configuration: caughtUp(db, app, stored), ...given } : given;
+  const { processes, ...own } = request;
+  const app = (request.ties ?? rows.planRow(db, request.app)?.ties)?.partOf ?? request.app;
   const together = deployedTogether(db, app);
-  const isInProgress = (together.length > 1 || isJoining) && together.some(isPending);
+  const isInProgress = together.length > 1 && together.some(isPending);
   if (isInProgress) reopen(db, together);
   else if (processes === undefined) return publish(db, own, nowMs, { isDeployment, isScale });
   const before = currentSettings(db, app) ?? NO_SETTINGS;
@@ -832,10 +828,11 @@ function publishApp(
     if (budget) rows.putBudget(db, { ...budget, app: name });
     const known = rows.planRow(db, name);
     const now = currentSettings(db, name) ?? NO_SETTINGS;
+    // A process left over from an earlier version has missed the app's changes since then.
+    const earlier =
+      known && (known.digest === last?.digest ? [before] : settingsSince(db, app, known.digest));
     const configuration =
-      known && known.digest === last?.digest
-        ? withParentChanges(now, before, after)
-        : caughtUp(db, app, known);
+      earlier?.reduce((all, then) => withParentChanges(all, then, after), now) ?? after;
     const wanted = { ...shared, app: name, min, max, strategy };
     const isNew = !isDeepStrictEqual(configuration, now);
     // Ties change only with the package, and a new package comes with a list of processes.
@@ -846,21 +843,14 @@ function publishApp(
   return app === request.app ? plan : publish(db, own, nowMs, { link, isScale });
 }
 
-/** The settings of a process with the changes that its app has had since the process's version. */
-function caughtUp(db: Database, app: string, process: PlanRow | undefined): Configuration {
-  const current = currentSettings(db, app) ?? NO_SETTINGS;
+/** The settings that an app has had since a package last succeeded. Undefined if the history lacks that deployment. */
+function settingsSince(db: Database, app: string, digest: string): Configuration[] | undefined {
   const history = rows.deploymentRows(db, app);
-  const at = history.findIndex(
-    ({ digest, outcome }) => digest === process?.digest && outcome === 'succeeded',
-  );
-  if (process === undefined || at === -1) return current;
+  const at = history.findIndex((one) => one.digest === digest && one.outcome === 'succeeded');
+  if (at === -1) return undefined;
   return history
     .slice(0, at + 1)
-    .map(({ restart }) => rows.configurationRow(db, app, restart) ?? NO_SETTINGS)
-    .reduce(
-      (all, then) => withParentChanges(all, then, current),
-      currentSettings(db, process.app) ?? NO_SETTINGS,
-    );
+    .map(({ restart }) => rows.configurationRow(db, app, restart) ?? NO_SETTINGS);
 }
 
 function publish(

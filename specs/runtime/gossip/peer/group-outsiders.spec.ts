@@ -409,7 +409,7 @@ it(
     await change(bob, 'rotate', ann);
     await at.run([ann, cy]);
     await at.run(at.peers);
-    await expect(change(cy, 'join')).rejects.toMatchObject({ code: 'MESH_ERR_PEER_GROUP' });
+    await expect(change(cy, 'join')).rejects.toThrow('a new group name');
 
     await change(ann, 'invite', cy);
     await at.run(at.peers);
