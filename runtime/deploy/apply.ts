@@ -581,7 +581,7 @@ async function rollBack(rollout: Rollout, published: Published): Promise<void> {
     await replaceVariables(control, app, variables, stepOrigin(rollout));
     throw deployError(
       'MESH_ERR_CLI_PROJECT_FAILED',
-      'It is stopped with the new version, because the release command of the previous one has failed.',
+      'It is stopped with the new version and hosts, because the release command of the previous one has failed.',
     );
   }
   const previous = { app, digest, min, max, strategy, hosts, variables, anyName: true };

@@ -76,10 +76,13 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
     expect(exitCode, all).toBe(0);
   });
 
-  it("start a worker with its app's version after a stop during the rollout", async () => {
-    const { exitCode, all } = await checkExample('joining-worker');
-    expect(exitCode, all).toBe(0);
-  });
+  it.each(['joining-worker', 'retired-worker'])(
+    "keep a worker at its app's version: %s",
+    async (name) => {
+      const { exitCode, all } = await checkExample(name);
+      expect(exitCode, all).toBe(0);
+    },
+  );
 
   // This tests the generator of the specs above.
   it('break every rule in 0.5.0', NIGHTLY, async () => {

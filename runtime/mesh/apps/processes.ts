@@ -40,8 +40,10 @@ export const processesOf = async (mesh: MeshParts, app: string): Promise<readonl
   (await plansOf(mesh)).filter(({ ties }) => ties?.partOf === app);
 
 /** A process that its app's version lacks stays stopped, because it would run an earlier version. */
-export async function refuseRetired({ fabric }: MeshParts, { app, intent, digest, ties }: Plan) {
-  const parent = intent === 'stop' && ties?.partOf ? await fabric.plan(ties.partOf) : null;
+export async function refuseRetired({ fabric }: MeshParts, plan: Plan) {
+  const { app, intent, max, digest, ties } = plan;
+  const parent =
+    (intent === 'stop' || max === 0) && ties?.partOf ? await fabric.plan(ties.partOf) : null;
   if (parent === null || parent.digest === digest) return;
   throw fabricError(
     'MESH_ERR_FABRIC_UNKNOWN_APP',

@@ -785,6 +785,36 @@ function settledOf(db: Database, app: string) {
   return { ...settled, hosts: wanted ?? current ?? [] };
 }
 
+const hasUnfinishedVersion = (db: Database, process: string, app: string): boolean =>
+  rows.planRow(db, process)?.digest === rows.planRow(db, app)?.digest &&
+  settledOf(db, app) !== undefined;
+
+/** Runs `change`. If that takes back the app's version, its stopped processes return to the earlier one too. */
+function withStoppedProcesses<Result>(
+  db: Database,
+  app: string,
+  nowMs: number,
+  change: () => Result,
+): Result {
+  const [last, before] = [rows.planRow(db, app), currentSettings(db, app) ?? NO_SETTINGS];
+  const result = change();
+  const [plan, after] = [rows.planRow(db, app), currentSettings(db, app) ?? NO_SETTINGS];
+  if (plan?.digest === last?.digest) return result;
+  for (const one of processRows(db, app)) {
+    if (one.intent !== 'stop' || one.digest !== last?.digest) continue;
+    const base = rows.deploymentRows(db, one.app).find(({ digest }) => digest === plan?.digest);
+    if (base === undefined) continue;
+    const { digest, version, strategy, nutrients } = base;
+    const own = withParentChanges(currentSettings(db, one.app) ?? NO_SETTINGS, before, after);
+    const restart = one.restartsIssued + 1;
+    const ties = rows.tiesRow(db, one.app, base.restart);
+    rows.putConfiguration(db, one.app, restart, { ...own, ties });
+    const earlier = { digest, version, strategy, nutrients, restart, restartsIssued: restart };
+    putStop(db, { ...one, ...earlier }, undefined, nowMs);
+  }
+  return result;
+}
+
 /**
  * Publishes an app with its processes, or one of them alone unless they are currently being
  * deployed together.
@@ -798,7 +828,9 @@ function publishApp(
   const { processes, ...own } = request;
   const app = (request.ties ?? rows.planRow(db, request.app)?.ties)?.partOf ?? request.app;
   const together = deployedTogether(db, app);
-  const isInProgress = together.length > 1 && together.some(isPending);
+  // A stopped process that starts with an unfinished version shares the fate of that version.
+  const isJoining = app !== request.app && hasUnfinishedVersion(db, request.app, app);
+  const isInProgress = (together.length > 1 || isJoining) && together.some(isPending);
   if (isInProgress) reopen(db, together);
   else if (processes === undefined) return publish(db, own, nowMs, { isDeployment, isScale });
   const before = currentSettings(db, app) ?? NO_SETTINGS;
@@ -1123,7 +1155,14 @@ function stopApp(db: Database, given: Stop, nowMs: number): PlanRow {
   const open = new Map(apps.map((app) => [app, requestsOf(db, app)]));
   const { claim } = open.get(given.app)?.findLast((one) => one.claim) ?? {};
   const first = claim && !rows.planRow(db, given.app) && firstPlan(db, given.app, claim, nowMs);
-  const plan = first ? putStop(db, first, given.origin, nowMs) : stop(db, given, nowMs);
+  // The stop of a process does not cancel the deployment of its app.
+  const parent = parentOf(db, given.app);
+  const isPart = parent !== given.app && hasUnfinishedVersion(db, given.app, parent);
+  const plan = first
+    ? putStop(db, first, given.origin, nowMs)
+    : withStoppedProcesses(db, given.app, nowMs, () =>
+        stop(db, isPart ? { ...given, keepsVersion: true } : given, nowMs),
+      );
   const isStep = ({ id, kind }: OpenRequest) => id === given.stepOf && kind !== 'removal';
   const isDecision = given.spared === undefined && !open.get(given.app)?.some(isStep);
   for (const [app, all] of open) {
@@ -1339,10 +1378,12 @@ function end(
   }
   reopen(db, others ?? []);
   const named = reason && { ...reason, message: `${app}: ${reason.message}` };
-  for (const other of others ?? [])
-    if (rows.pendingDeployment(db, other.app))
-      revert(db, rows.planRow(db, other.app) as PlanRow, named, nowMs);
-  return revert(db, plan, reason, nowMs);
+  return withStoppedProcesses(db, parentRequest, nowMs, () => {
+    for (const other of others ?? [])
+      if (rows.pendingDeployment(db, other.app))
+        revert(db, rows.planRow(db, other.app) as PlanRow, named, nowMs);
+    return revert(db, plan, reason, nowMs);
+  });
 }
 
 /**

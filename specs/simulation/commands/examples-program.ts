@@ -78,35 +78,50 @@ const EXAMPLES = {
   },
 
   async 'joining-worker'(product) {
-    for (const [kind, isEarly, expected] of [
-      ['good', false, { version: 2, once: '2', workers: 1 }],
-      ['good', true, { version: 2, once: '2', workers: 1 }],
-      ['late-worker', true, { version: 1, once: undefined, workers: 0 }],
+    for (const [kind, during, version, workers] of [
+      ['good', [], 2, 0],
+      ['good', ['restart', 'shop-worker'], 2, 1],
+      ['good', ['stop', 'shop'], 1, 0],
+      ['good', ['rollback', 'shop'], 1, 1],
+      ['late-worker', ['restart', 'shop-worker'], 1, 0],
     ]) {
       await using world = new World({ hasEtcd: false });
       await world.start([product]);
       const [alpha] = world.servers;
       const mesh = (...args: string[]) => printedBy(alpha.command(args, CLIENT));
-      const restart = () => alpha.command(['restart', 'shop-worker'], CLIENT);
       await printedBy(run(alpha, 1));
 
       world.pause = new Pause('rollout');
       void run(alpha, 2, { kind, hasOnce: true });
       await runUntil(() => world.pause.isReached, COMMAND_MS);
-      void alpha.command(['stop', 'shop-worker'], CLIENT);
-      await runFor(1_000);
-      if (isEarly) void restart();
-      await runFor(1_000);
+      for (const args of [['stop', 'shop-worker'], during].filter((one) => one.length > 0)) {
+        void alpha.command(args, CLIENT);
+        await runFor(1_000);
+      }
       world.pause.resume();
       await runFor(COMMAND_MS);
-      if (!isEarly) await printedBy(restart());
+      assert.partialDeepStrictEqual(await finish(world.stored(), 'A query'), { version, workers });
 
-      assert.partialDeepStrictEqual(await finish(world.stored(), 'A query'), expected);
-      if (expected.workers === 0) await mesh('restart', 'shop-worker');
-      const [web, worker] = [world.running('web'), world.running('worker')];
-      const settingsOf = (one) => [versionOf(one), one.env.ONCE];
-      assert.deepEqual(worker.map(settingsOf), web.map(settingsOf));
+      await mesh('env', 'set', 'shop', 'MODE=app');
+      await mesh('env', 'set', 'shop-worker', 'MODE=own');
+      await mesh('restart', 'shop-worker');
+      await runFor(COMMAND_MS);
+      const settings = world
+        .running('worker')
+        .map((one) => [versionOf(one), one.env.ONCE, one.env.MODE]);
+      assert.deepEqual(settings, [[version, version === 2 ? '2' : undefined, 'own']]);
     }
+  },
+
+  async 'retired-worker'(product) {
+    await using world = new World({ hasEtcd: false });
+    await world.start([product]);
+    const [alpha] = world.servers;
+    const scale = (count: string) => alpha.command(['scale', 'shop-worker', count], CLIENT);
+    await printedBy(run(alpha, 1));
+    await printedBy(run(alpha, 2, { kind: 'no-worker' }));
+    await printedBy(scale('0'));
+    await assert.rejects(printedBy(scale('1')), /has no such process/);
   },
 
   async 'stopped-worker'(product) {
