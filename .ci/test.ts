@@ -58,9 +58,7 @@ const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     specs: `${QUICK} --project readme`,
   },
   library: { specs: `${QUICK} --tagsFilter=!slow ${LIBRARY}` },
-  proof: {
-    specs: `${PROOF} --project proof --project costly --project month --tagsFilter=!nightly`,
-  },
+  proof: { specs: SCENARIOS },
   'proof scenarios': { specs: SCENARIOS },
   'proof scenarios 1/2': { specs: `${SCENARIOS} --shard=1/2` },
   'proof scenarios 2/2': { specs: `${SCENARIOS} --shard=2/2` },

@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: ${{ fromJSON(github.event_name == 'schedule' && '["nightly", "bundle"]' || '["docs", "test", "scenarios 1/2", "scenarios 2/2", "month"]') }}
+        job: ${{ fromJSON(github.event_name == 'schedule' && '["nightly", "bundle"]' || '["docs", "test", "scenarios 1/2", "scenarios 2/2"]') }}
     runs-on: ubuntu-latest
     timeout-minutes: ${{ matrix.job == 'nightly' && 300 || 90 }}
     container:

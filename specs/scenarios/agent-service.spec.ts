@@ -1,6 +1,7 @@
 /**
  * Copies the example application out of the clone, as its README says, and uses it in Chromium. Each kill happens while
  * the oracle holds a request open or the run waits for a user, so no result depends on timing.
+ * @module-tag nightly
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -23,7 +24,6 @@ import {
 import { end, mesh, meshUp } from '../support/mesh/command.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
-import { NIGHTLY } from '../support/repetitions.ts';
 import { minimalEnv } from '../support/run-folder.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { eventually, until, untilPrinted } from '../support/until.ts';
@@ -257,61 +257,56 @@ describe('a copy of the example application', { ...needs('chromium'), ...registr
     expect(texts.filter((text) => written.includes(text))).toEqual(['Refund 6']);
   });
 
-  // live-actors.spec.ts also takes an app with keyed actors through good and bad releases.
-  it(
-    'suspends a run in a release with a bug, and continues it in the release with the fix',
-    NIGHTLY,
-    async () => {
-      using oracle = await startOracle();
-      await using stack = new AsyncDisposableStack();
-      const options = { cwd, env: { MESH_HOME: folder.file('home') } };
-      const { child, edgeUrl } = await meshUp(options, '--port', '0');
-      stack.defer(() => end(child, 'SIGTERM'));
-      async function run(...args) {
-        const { exitCode, stdout, stderr } = await mesh(args, options);
-        expect(exitCode, stderr).toBe(0);
-        return stdout;
-      }
+  it('suspends a run in a release with a bug, and continues it in the release with the fix', async () => {
+    using oracle = await startOracle();
+    await using stack = new AsyncDisposableStack();
+    const options = { cwd, env: { MESH_HOME: folder.file('home') } };
+    const { child, edgeUrl } = await meshUp(options, '--port', '0');
+    stack.defer(() => end(child, 'SIGTERM'));
+    async function run(...args) {
+      const { exitCode, stdout, stderr } = await mesh(args, options);
+      expect(exitCode, stderr).toBe(0);
+      return stdout;
+    }
 
-      await npm('prune', '--omit=dev', '--no-audit');
-      const variables = Object.entries({ ...oracle.env, INVITE_CODE });
-      put(cwd, { [TOOL]: buggy, '.env': variables.map((pair) => pair.join('=')).join('\n') });
-      await run('secret', 'set', 'desk', '--env-file', '.env');
-      await run('run', 'desk', '.');
+    await npm('prune', '--omit=dev', '--no-audit');
+    const variables = Object.entries({ ...oracle.env, INVITE_CODE });
+    put(cwd, { [TOOL]: buggy, '.env': variables.map((pair) => pair.join('=')).join('\n') });
+    await run('secret', 'set', 'desk', '--env-file', '.env');
+    await run('run', 'desk', '.');
 
-      const ann = await visit(stack, `http://desk.localhost:${new URL(edgeUrl).port}/`);
-      const uninvited = await fetch(`${edgeUrl}/desk/api/session/sign-up`, {
-        method: 'POST',
-        headers: { 'content-type': 'application/json' },
-        body: JSON.stringify({ name: 'eve', password: PASSWORD }),
-      });
-      expect(await uninvited.text()).toContain('invite code');
-      await signUp(ann, 'ann', INVITE_CODE);
-      await startRun(ann, 'Refund 8');
-      await untilShown(ann, 'Needs approval');
+    const ann = await visit(stack, `http://desk.localhost:${new URL(edgeUrl).port}/`);
+    const uninvited = await fetch(`${edgeUrl}/desk/api/session/sign-up`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ name: 'eve', password: PASSWORD }),
+    });
+    expect(await uninvited.text()).toContain('invite code');
+    await signUp(ann, 'ann', INVITE_CODE);
+    await startRun(ann, 'Refund 8');
+    await untilShown(ann, 'Needs approval');
 
-      await startRun(ann, 'Refund 7');
-      await press(ann, 'Approve');
-      await until(() => oracle.refunds.size === 1);
-      await eventually(async () => {
-        expect(await run('cluster', 'ls', '--app', 'desk')).toMatch(/desk\/run\/ann\.[^]*'trim'/);
-      });
-      await expectTranscript(ann, refundTurn(7).slice(0, 4));
-      await untilShown(ann, 'This run is suspended');
-      await expectTexts(ann, 'nav .badge.suspended', ['Suspended']);
+    await startRun(ann, 'Refund 7');
+    await press(ann, 'Approve');
+    await until(() => oracle.refunds.size === 1);
+    await eventually(async () => {
+      expect(await run('cluster', 'ls', '--app', 'desk')).toMatch(/desk\/run\/ann\.[^]*'trim'/);
+    });
+    await expectTranscript(ann, refundTurn(7).slice(0, 4));
+    await untilShown(ann, 'This run is suspended');
+    await expectTexts(ann, 'nav .badge.suspended', ['Suspended']);
 
-      put(cwd, { [TOOL]: sound });
-      await run('run', 'desk', '.');
-      await expectTranscript(ann, refundTurn(7));
-      await untilIdle(ann);
+    put(cwd, { [TOOL]: sound });
+    await run('run', 'desk', '.');
+    await expectTranscript(ann, refundTurn(7));
+    await untilIdle(ann);
 
-      // The other run has waited for its approval through the release.
-      await ann.getByRole('link', { name: 'Refund 8' }).click();
-      await press(ann, 'Approve');
-      await expectTranscript(ann, refundTurn(8));
-      await expectSpent(ann, oracle.billed);
-      expect([...oracle.refunds.values()]).toEqual([7, 8]);
-      expect(await run('logs', 'desk')).not.toContain('?token=');
-    },
-  );
+    // The other run has waited for its approval through the release.
+    await ann.getByRole('link', { name: 'Refund 8' }).click();
+    await press(ann, 'Approve');
+    await expectTranscript(ann, refundTurn(8));
+    await expectSpent(ann, oracle.billed);
+    expect([...oracle.refunds.values()]).toEqual([7, 8]);
+    expect(await run('logs', 'desk')).not.toContain('?token=');
+  });
 });

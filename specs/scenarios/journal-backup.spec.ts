@@ -1,4 +1,7 @@
-/** `journal backup`, and the steps of the manual's section "Backups", with the packed `mycelium-actors`. */
+/**
+ * `journal backup`, and the steps of the manual's section "Backups", with the packed `mycelium-actors`.
+ * @module-tag nightly
+ */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import * as fs from 'node:fs';
@@ -12,7 +15,6 @@ import { ROOT, builtPackage } from '../support/built-package.ts';
 import { blocksOf } from '../support/docs/markdown.ts';
 import { mesh, startMeshCommand } from '../support/mesh/command.ts';
 import { needs } from '../support/needs.ts';
-import { NIGHTLY } from '../support/repetitions.ts';
 import { minimalEnv } from '../support/run-folder.ts';
 import { scratch, type Scratch } from '../support/scratch.ts';
 import { tmpfs } from '../support/tmpfs.ts';
@@ -109,8 +111,7 @@ describe('the manual', () => {
 });
 
 describe('journal backup', () => {
-  // The spec of the manual also backs up a running program.
-  it('copies a large journal under heavy writes, and survives being killed', NIGHTLY, async () => {
+  it('copies a large journal under heavy writes, and survives being killed', async () => {
     using dir = scratch();
     const journal = dir.file('shop');
     await using program = startProgram(journal);

@@ -1,6 +1,7 @@
 /**
  * From a fresh laptop to a fresh server in four commands: install, set up, deploy, look.
  * @module-tag slow
+ * @module-tag nightly
  */
 import { copyFileSync, cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

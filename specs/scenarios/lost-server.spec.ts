@@ -1,4 +1,7 @@
-/** What an operator does when a server is permanently lost, drained or leaving. */
+/**
+ * What an operator does when a server is permanently lost, drained or leaving.
+ * @module-tag nightly
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';

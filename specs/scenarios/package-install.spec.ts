@@ -1,4 +1,7 @@
-/** Each way in which people install the package, and then the whole main job with what is there: see docs/install.md. */
+/**
+ * Each way in which people install the package, and then the whole main job with what is there: see docs/install.md.
+ * @module-tag nightly
+ */
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';
@@ -9,7 +12,6 @@ import { Shell } from '../support/docs/shell.ts';
 import { stepsOf } from '../support/docs/transcript.ts';
 import { watchStderr } from '../support/mesh/command.ts';
 import { freePort } from '../support/mesh/free-port.ts';
-import { NIGHTLY } from '../support/repetitions.ts';
 import { scratch, type Scratch } from '../support/scratch.ts';
 
 const registry = await needsRegistry();
@@ -132,8 +134,7 @@ describe('the package', registry, () => {
     await runMesh(folder, folder.file('node_modules/.bin/mesh'));
   });
 
-  // The specs above run the command from a local install of the same file.
-  it('runs when installed globally by npm', NIGHTLY, async () => {
+  it('runs when installed globally by npm', async () => {
     using folder = project();
     const prefix = folder.file('global');
     await execa('npm', ['install', '-g', '--prefix', prefix, ...QUIET, tarball]);
@@ -170,8 +171,7 @@ describe('the repository', { ...registry, tags: ['nightly'] }, () => {
   });
 });
 
-// readme/first-run.spec.ts also runs `npm start`, and agent-service.spec.ts runs the example.
-describe('a fresh clone', { ...registry, ...NIGHTLY }, () => {
+describe('a fresh clone', registry, () => {
   let folder, clone, env;
   beforeAll(async () => {
     folder = project();

@@ -1,4 +1,7 @@
-/** The failure scenarios in `docs/high-availability.md`, with clocks that differ by an hour. */
+/**
+ * The failure scenarios in `docs/high-availability.md`, with clocks that differ by an hour.
+ * @module-tag nightly
+ */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -6,7 +9,7 @@ import type { InstanceView } from '../../runtime/workload/mesh-status.ts';
 import { joinServers, openLab, type Lab, type LabServer } from '../support/mesh/lab.ts';
 import { instancesOn, serversOn, statesOn, writeApp } from '../support/mesh/servers.ts';
 import { needs } from '../support/needs.ts';
-import { NIGHTLY, repetitions } from '../support/repetitions.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { eventually, until } from '../support/until.ts';
 
 const need = needs('root', 'ip', 'etcd', 'curl', 'faketime');
@@ -106,46 +109,38 @@ describe('a mesh on three servers, when', need, () => {
     expect(Object.keys(betas?.answers ?? {})).toContain('beta');
   });
 
-  // servers.spec.ts has a shorter outage of etcd.
-  it(
-    'all etcd members are down for longer than a lease and instances are killed: no request fails, nothing moves',
-    NIGHTLY,
-    async () => {
-      await spread(alpha);
-      const loads = lab.machines.map((server) => server.load('/hello/'));
-      const endMs = performance.now() + repetitions(25_000, 60_000);
-      {
-        using killers = new DisposableStack();
-        for (const server of lab.machines) killers.use(server.withoutEtcd());
-        const own = async (server: LabServer): Promise<InstanceView | undefined> =>
-          (JSON.parse(await server.start('ps', '--json')) as InstanceView[]).find(
-            ({ app, node }) => app === 'hello' && node === ALL[lab.machines.indexOf(server)],
-          );
-        for (const server of lab.machines) {
-          const victim = await own(server);
-          process.kill(victim?.pid ?? 0, 'SIGKILL');
-          await eventually(async () => {
-            const now = await own(server);
-            expect(now?.state).toBe('healthy');
-            expect(now?.pid).not.toBe(victim?.pid);
-          });
-        }
-        await until(() => performance.now() > endMs, 'the outage is over');
-        await expect(alpha.start('restart', 'hello')).rejects.toThrow(
-          'MESH_ERR_FABRIC_UNAVAILABLE',
+  it('all etcd members are down for longer than a lease and instances are killed: no request fails, nothing moves', async () => {
+    await spread(alpha);
+    const loads = lab.machines.map((server) => server.load('/hello/'));
+    const endMs = performance.now() + repetitions(25_000, 60_000);
+    {
+      using killers = new DisposableStack();
+      for (const server of lab.machines) killers.use(server.withoutEtcd());
+      const own = async (server: LabServer): Promise<InstanceView | undefined> =>
+        (JSON.parse(await server.start('ps', '--json')) as InstanceView[]).find(
+          ({ app, node }) => app === 'hello' && node === ALL[lab.machines.indexOf(server)],
         );
+      for (const server of lab.machines) {
+        const victim = await own(server);
+        process.kill(victim?.pid ?? 0, 'SIGKILL');
+        await eventually(async () => {
+          const now = await own(server);
+          expect(now?.state).toBe('healthy');
+          expect(now?.pid).not.toBe(victim?.pid);
+        });
       }
-      await eventually(() => {
-        for (const server of lab.machines) expect(statesOn(server)).toEqual(ALIVE);
-      });
-      for (const end of loads) expect((await end()).failures).toEqual([]);
-      // A listing omits a server that takes two seconds to respond.
-      await eventually(() => expect(nodesOn(alpha)).toEqual(ALL));
-    },
-  );
+      await until(() => performance.now() > endMs, 'the outage is over');
+      await expect(alpha.start('restart', 'hello')).rejects.toThrow('MESH_ERR_FABRIC_UNAVAILABLE');
+    }
+    await eventually(() => {
+      for (const server of lab.machines) expect(statesOn(server)).toEqual(ALIVE);
+    });
+    for (const end of loads) expect((await end()).failures).toEqual([]);
+    // A listing omits a server that takes two seconds to respond.
+    await eventually(() => expect(nodesOn(alpha)).toEqual(ALL));
+  });
 
-  // The spec with a partition also isolates a server, and servers.spec.ts restarts all servers.
-  it('all lose power and only one returns: it runs its previous instances', NIGHTLY, async () => {
+  it('all lose power and only one returns: it runs its previous instances', async () => {
     await spread(alpha);
     for (const server of lab.machines) server.kill('');
     await alpha.up('up');
@@ -180,8 +175,7 @@ describe('a mesh on three servers, when', need, () => {
     });
   });
 
-  // compat/commands.long.spec.ts also renames a server.
-  it('one is renamed: its instances keep running under the new name', NIGHTLY, async () => {
+  it('one is renamed: its instances keep running under the new name', async () => {
     await spread(alpha);
     const { pid } = instancesOn(beta, 'hello').find(({ node }) => node === 'beta');
     expect(() => alpha.mesh('node', 'rename', 'beta', 'gamma')).toThrow('MESH_ERR_MACHINE_NAME');
@@ -228,8 +222,7 @@ describe('a mesh on three servers, when', need, () => {
     await spread(alpha);
   });
 
-  // lost-server.spec.ts also runs `mesh node replace`.
-  it('one is permanently lost: its singleton waits for `mesh node replace`', NIGHTLY, async () => {
+  it('one is permanently lost: its singleton waits for `mesh node replace`', async () => {
     let home = '';
     await until(() => {
       [home = ''] = nodesOn(alpha, 'once');

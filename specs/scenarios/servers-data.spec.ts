@@ -1,4 +1,7 @@
-/** Data commands and backups work on the mesh, whichever machine has the data. */
+/**
+ * Data commands and backups work on the mesh, whichever machine has the data.
+ * @module-tag nightly
+ */
 import { readFileSync, readdirSync, writeFileSync, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';

@@ -1,4 +1,7 @@
-/** A mesh works around a broken link, and keeps what it must know when a server dies for good. */
+/**
+ * A mesh works around a broken link, and keeps what it must know when a server dies for good.
+ * @module-tag nightly
+ */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** What commands on one machine show of the others. */
+/**
+ * What commands on one machine show of the others.
+ * @module-tag nightly
+ */
 import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,7 @@
 /**
  * A Mac deploys to a real sshd, with the ssh_config and login shells that people have.
  * @module-tag slow
+ * @module-tag nightly
  */
 import { once } from 'node:events';
 import { chmodSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,7 @@
-/** Scripts that call the apps of a converted project by the names of their services. */
+/**
+ * Scripts that call the apps of a converted project by the names of their services.
+ * @module-tag nightly
+ */
 import { chmodSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';

@@ -1,4 +1,7 @@
-/** `mesh db add`, and a compose file of images, with real PostgreSQL and Redis. */
+/**
+ * `mesh db add`, and a compose file of images, with real PostgreSQL and Redis.
+ * @module-tag nightly
+ */
 import { chmodSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';
@@ -11,7 +14,7 @@ import { buildImage, startRegistry } from '../../support/images.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { needs } from '../../support/needs.ts';
 import { pace } from '../../support/pace.ts';
-import { NIGHTLY, repetitions } from '../../support/repetitions.ts';
+import { repetitions } from '../../support/repetitions.ts';
 import { put } from '../../support/scratch.ts';
 import { needsSshd, startSshServer } from '../../support/ssh-server.ts';
 import { until } from '../../support/until.ts';
@@ -107,10 +110,9 @@ describe('mesh db add', () => {
     expect(stderr).toContain('blog-redis was not ready yet, and was not added.');
   });
 
-  // images.spec.ts and compose-scripts.spec.ts also send images and projects with --host.
   it(
     'works with --host, as do the secrets of a compose file',
-    { ...ALL_TOOLS, ...needsSshd, ...NIGHTLY },
+    { ...ALL_TOOLS, ...needsSshd },
     async () => {
       await using server = await startSshServer();
       await using registry = await startRegistry(join(server.laptop, 'registry'));
@@ -162,22 +164,18 @@ describe('mesh db add', () => {
 });
 
 describe('a compose file with a web app, PostgreSQL and Redis', () => {
-  // images.spec.ts also replaces and restores an image, and compose-scripts.spec.ts applies a converted project.
-  it(
-    'loses no request in a redeployment, and no row in a restore',
-    { ...ALL_TOOLS, ...NIGHTLY },
-    async () => {
-      await using world = await commandWorld();
-      const stored: number[] = [];
-      const failed: string[] = [];
-      let saved: number[];
-      {
-        await using registry = await startRegistry(world.file('registry'));
-        registry.push(await postgresImage(world.file('postgres')), 'postgres:15');
-        registry.push(await keyValueImage(world.file('redis')), 'redis:7');
-        const shop = await shopImage(world.file('shop'));
-        for (const tag of [1, 2]) registry.push(shop, `shop:${tag}`);
-        const compose = `name: shop
+  it('loses no request in a redeployment, and no row in a restore', ALL_TOOLS, async () => {
+    await using world = await commandWorld();
+    const stored: number[] = [];
+    const failed: string[] = [];
+    let saved: number[];
+    {
+      await using registry = await startRegistry(world.file('registry'));
+      registry.push(await postgresImage(world.file('postgres')), 'postgres:15');
+      registry.push(await keyValueImage(world.file('redis')), 'redis:7');
+      const shop = await shopImage(world.file('shop'));
+      for (const tag of [1, 2]) registry.push(shop, `shop:${tag}`);
+      const compose = `name: shop
 services:
   web:
     image: ${registry.host}/shop:\${TAG}
@@ -196,55 +194,52 @@ services:
     image: ${registry.host}/redis:7
     command: --appendonly yes --requirepass \${DB_PASSWORD}
 volumes: { rows: }`;
-        const apply = async (tag) => {
-          world.put('.', { 'compose.yaml': compose, '.env': `TAG=${tag}\nDB_PASSWORD=swordfish` });
-          const draft = await world.ok('convert compose.yaml');
-          expect(draft).not.toContain('swordfish');
-          world.put('.', { 'apps.toml': draft });
-          return JSON.parse(await world.ok('apply --json')).apps;
-        };
-        await apply(1);
+      const apply = async (tag) => {
+        world.put('.', { 'compose.yaml': compose, '.env': `TAG=${tag}\nDB_PASSWORD=swordfish` });
+        const draft = await world.ok('convert compose.yaml');
+        expect(draft).not.toContain('swordfish');
+        world.put('.', { 'apps.toml': draft });
+        return JSON.parse(await world.ok('apply --json')).apps;
+      };
+      await apply(1);
 
-        const versions = new Set();
-        const ending = new AbortController();
-        let count = 0;
-        const load = Array.from({ length: repetitions(1, 3) }, async () => {
-          while (!ending.signal.aborted) {
-            const number = count++;
-            const answer = await world.ask('shop-web', `/?${number}`, '').catch(String);
-            if (/^v\d$/.test(answer)) stored.push(number);
-            else failed.push(answer);
-            versions.add(answer);
-            await pace();
-          }
-        });
-        try {
-          const changed = (await apply(2)).filter(({ changes }) => changes.length > 0);
-          expect(changed.map(({ app }) => app)).toEqual(['shop-web']);
-          await until(() => stored.length > 10 && versions.has('v2'), 'writes to the new version');
-          saved = [...stored];
-          await world.ok('backup ./backups');
-        } finally {
-          ending.abort();
-          await Promise.all(load);
+      const versions = new Set();
+      const ending = new AbortController();
+      let count = 0;
+      const load = Array.from({ length: repetitions(1, 3) }, async () => {
+        while (!ending.signal.aborted) {
+          const number = count++;
+          const answer = await world.ask('shop-web', `/?${number}`, '').catch(String);
+          if (/^v\d$/.test(answer)) stored.push(number);
+          else failed.push(answer);
+          versions.add(answer);
+          await pace();
         }
-        expect([failed, [...versions]]).toEqual([[], ['v1', 'v2']]);
+      });
+      try {
+        const changed = (await apply(2)).filter(({ changes }) => changes.length > 0);
+        expect(changed.map(({ app }) => app)).toEqual(['shop-web']);
+        await until(() => stored.length > 10 && versions.has('v2'), 'writes to the new version');
+        saved = [...stored];
+        await world.ok('backup ./backups');
+      } finally {
+        ending.abort();
+        await Promise.all(load);
       }
+      expect([failed, [...versions]]).toEqual([[], ['v1', 'v2']]);
+    }
 
-      // The registry and the first server are gone.
-      await world.mesh().stop();
-      await using empty = await commandWorld();
-      await empty.mesh().stop();
-      await empty.ok(`restore ${world.file('backups')}`);
-      await empty.restart();
-      await until(async () => (await empty.ask('shop-web', '/rows')).includes('\n'));
-      const lists = (await empty.ask('shop-web', '/rows'))
-        .split('\n')
-        .map((line) => line.split(' '));
-      expect(lists).toHaveLength(2);
-      for (const rows of lists)
-        expect(saved.filter((number) => !rows.includes(String(number)))).toEqual([]);
-      expect(await empty.ask('shop-web', '/?0', '')).toBe('v2');
-    },
-  );
+    // The registry and the first server are gone.
+    await world.mesh().stop();
+    await using empty = await commandWorld();
+    await empty.mesh().stop();
+    await empty.ok(`restore ${world.file('backups')}`);
+    await empty.restart();
+    await until(async () => (await empty.ask('shop-web', '/rows')).includes('\n'));
+    const lists = (await empty.ask('shop-web', '/rows')).split('\n').map((line) => line.split(' '));
+    expect(lists).toHaveLength(2);
+    for (const rows of lists)
+      expect(saved.filter((number) => !rows.includes(String(number)))).toEqual([]);
+    expect(await empty.ask('shop-web', '/?0', '')).toBe('v2');
+  });
 });

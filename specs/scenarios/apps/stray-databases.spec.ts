@@ -1,4 +1,7 @@
-/** An actor app that was deployed with its SQLite journal outside a volume. */
+/**
+ * An actor app that was deployed with its SQLite journal outside a volume.
+ * @module-tag nightly
+ */
 import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { dirname } from 'node:path';
@@ -9,7 +12,6 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { homePaths } from '../../../runtime/system/home.ts';
 import { removeData } from '../../../runtime/workload/data/records.ts';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
-import { NIGHTLY } from '../../support/repetitions.ts';
 import { until } from '../../support/until.ts';
 
 const pathOf = (module) => JSON.stringify(fileURLToPath(import.meta.resolve(module)));
@@ -140,27 +142,20 @@ describe('a journal outside the volume', () => {
     await until(() => held('busy').length === 0);
   });
 
-  // The specs before and after this one also move a journal.
-  it(
-    'returns to the old version after a revert, and moves again after a crash of the mesh',
-    NIGHTLY,
-    async () => {
-      await succeeds(deploy('back'));
-      await world.ask('back', '/?one');
-      expect((await deploy('back', { ...KEEP, args: ['broken'] })).exitCode).toBe(1);
-      await until(async () => (await world.mesh().control.status('back')).endpoints.length > 0);
-      const words = await world.ask('back', '/?two');
-      expect(words).toMatch(/^one goodbye( broken)+ two$/);
+  it('returns to the old version after a revert, and moves again after a crash of the mesh', async () => {
+    await succeeds(deploy('back'));
+    await world.ask('back', '/?one');
+    expect((await deploy('back', { ...KEEP, args: ['broken'] })).exitCode).toBe(1);
+    await until(async () => (await world.mesh().control.status('back')).endpoints.length > 0);
+    const words = await world.ask('back', '/?two');
+    expect(words).toMatch(/^one goodbye( broken)+ two$/);
 
-      await succeeds(deploy('back', KEEP, '--detach'));
-      await world.restart('SIGKILL');
-      await until(
-        async () => (await world.mesh().control.history('back'))[0].outcome !== 'pending',
-      );
-      expect(await world.ask('back')).toContain(words);
-      expect(fs.existsSync(world.file(`.mesh/data/back/${JOURNAL}`))).toBe(true);
-    },
-  );
+    await succeeds(deploy('back', KEEP, '--detach'));
+    await world.restart('SIGKILL');
+    await until(async () => (await world.mesh().control.history('back'))[0].outcome !== 'pending');
+    expect(await world.ask('back')).toContain(words);
+    expect(fs.existsSync(world.file(`.mesh/data/back/${JOURNAL}`))).toBe(true);
+  });
 
   it('moves from a stopped app, but never over the journal of the volume', async () => {
     await succeeds(deploy('idle'));
@@ -179,23 +174,18 @@ describe('a journal outside the volume', () => {
   it.each([
     ['old', () => world.run('restart', 'old')],
     ['fixed', () => deploy('fixed', KEEP)],
-  ])(
-    'reaches the %s version after a failed deployment of a stopped app',
-    NIGHTLY,
-    async (app, start) => {
-      await succeeds(deploy(app));
-      await world.ask(app, '/?one');
-      await stop(app);
-      const { stderr } = await deploy(app, { ...KEEP, args: ['broken'] });
-      expect(stderr).toContain('MESH_ERR_CLI_DEPLOYMENT_FAILED');
+  ])('reaches the %s version after a failed deployment of a stopped app', async (app, start) => {
+    await succeeds(deploy(app));
+    await world.ask(app, '/?one');
+    await stop(app);
+    const { stderr } = await deploy(app, { ...KEEP, args: ['broken'] });
+    expect(stderr).toContain('MESH_ERR_CLI_DEPLOYMENT_FAILED');
 
-      await succeeds(start());
-      expect(await world.ask(app)).toMatch(/^one goodbye( broken)+$/);
-    },
-  );
+    await succeeds(start());
+    expect(await world.ask(app)).toMatch(/^one goodbye( broken)+$/);
+  });
 
-  // The spec for a stopped app also protects the journal on the volume.
-  it('is refused in place of the journal on the volume', NIGHTLY, async () => {
+  it('is refused in place of the journal on the volume', async () => {
     await succeeds(deploy('drop', KEEP));
     await world.ask('drop', '/?precious');
     const refused = await deploy('drop', { data: true });
