@@ -145,10 +145,6 @@ function fromInvitation(own: OwnKeys, log: GroupLog, union: State, { heads }: Re
   if (theirs === undefined || ownKeyIn(own, theirs) === undefined) return undefined;
 
   const signers = new Set([...theirs.members.keys(), ...ownKeys]);
-  // This peer has lost a mutual exclusion. Unless it is joined, it cannot pass on its own, so it gives that up.
-  const hasLost = seats.length === 0 && namesThisPeer(own, updates, 'exclude');
-  if (isInvited && hasLost && log.status !== 'joined')
-    for (const key of ownKeys) signers.delete(key);
   // Another member vouches for all that it knew. The next key signs a move, too.
   const isOther = (key: string) => theirs.members.has(key) && !ownKeys.includes(key);
   const vouching = [...others].filter(
@@ -187,17 +183,15 @@ function isAdmitted(before: State, merged: GroupLog['updates'], message: Receive
   return state?.members.has(message.from) === true && hasSeat(state, message, after);
 }
 
-/** Whether the sender is out by an exclusion that this peer has no right to give up, because it is another peer's. */
-function isExcludedByOthers(own: OwnKeys, state: State, message: Received): boolean {
+/** The peers that have excluded the sender, unless it is a member again. */
+function excludersOf(state: State, message: Received): string[] {
   const identities = new Set(senderKeys(message).values().map(state.identityOf));
   const isSender = (key: string) =>
     identities.has(state.identityOf(key)) && state.standingOf(key) === 'excluded';
   return state
     .missingAt([])
-    .some(
-      ({ type, by, subjects }) =>
-        type === 'exclude' && !own.isOwn(memberId(by)) && subjects.some(isSender),
-    );
+    .filter(({ type, subjects }) => type === 'exclude' && subjects.some(isSender))
+    .map(({ by }) => memberId(by));
 }
 
 /** The IDs of this peer's valid invitations in a log, and in the logs that it has replaced. */
@@ -298,13 +292,16 @@ async function take(
     return take(parts, known, message);
   } else if (isDropped && !hasOtherRoot && !draft.isMember) {
     // Of two copies that have excluded each other's members, `join` enters the one of the newest invitation.
-    // That needs a valid invitation in each: a peer that is out has no side to change.
-    const isOut = ownKeyIn(own, draft.state) === undefined;
-    if (isOut && isExcludedByOthers(own, draft.state, message)) return true;
+    // A peer that is excluded itself has no side to change.
+    const isExcluded = draft.state.standingOf(own.publicKey) === 'excluded' && !log.isFromStranger;
+    if (isExcluded && excludersOf(draft.state, message).length > 0) return true;
     if (limitedStateOf({ updates }, STEPS_MAX)?.members.has(from) !== true) return true;
     if (log.status === 'joined') draft.set({ status: 'invited' });
   } else {
-    if (kind === 'notice' || log.status !== 'joined') return true;
+    // A leave does not cancel this peer's exclusions, and their subjects can only hear of them now.
+    const isOwed = () =>
+      log.status === 'left' && excludersOf(draft.state, message).some((id) => own.isOwn(id));
+    if (kind === 'notice' || (log.status !== 'joined' && !isOwed())) return true;
     const state = hasOtherRoot ? draft.state : after;
     // An inviter lists this peer, and would take the exclusion in a notice from it.
     const isOut = !isDropped && state.listedKeyOf(from) === undefined;

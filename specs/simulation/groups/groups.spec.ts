@@ -79,7 +79,7 @@ it.each([
     'say ann; invite ann ed; off bob; exclude bob ann; rekey ed; settle; invite bob ed; exclude ann bob; rotate cy',
   ],
   [
-    'a peer that has left accepts an invitation from a member that it had excluded',
+    'a peer that has left tells an inviter whom it had excluded',
     720_358,
     'exclude cy ann; exclude ann cy; settle; dismiss cy ann; invite ann cy',
   ],
