@@ -18,6 +18,7 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
     [73_455, 'the undo of an apply removes a process before a later import'],
     [74_894, 'a stop takes back the host of an app that has never run'],
     [75_581, 'the undo of an apply does not repeat a release command that has failed'],
+    [76_613, 'a restart is refused during a first release command that is then interrupted'],
     [80_061, 'a process that the version lacks does not start'],
     [80_637, 'an apply that has lost its request yields to a newer rollback'],
     [80_787, 'an apply that has lost its request takes back its other apps'],

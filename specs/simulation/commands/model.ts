@@ -158,7 +158,7 @@ const STAGES = {
 
 /** An app exists only after its first release command. */
 const isBeingCreated = (state, unfinished) =>
-  state.good.length === 1 && unfinished.some(isDeployment);
+  state.good.length <= 1 && unfinished.some(isDeployment);
 
 /**
  * The model does not follow whether an empty volume or the app of a worker exists. A refusal can also rest on a step of an
