@@ -183,7 +183,7 @@ function isAdmitted(before: State, merged: GroupLog['updates'], message: Receive
   return state?.members.has(message.from) === true && hasSeat(state, message, after);
 }
 
-/** The peers that have excluded the sender, unless it is a member again. */
+/** The keys that have excluded the sender, unless it is a member again. */
 function excludersOf(state: State, message: Received): string[] {
   const identities = new Set(senderKeys(message).values().map(state.identityOf));
   const isSender = (key: string) =>
@@ -191,7 +191,7 @@ function excludersOf(state: State, message: Received): string[] {
   return state
     .missingAt([])
     .filter(({ type, subjects }) => type === 'exclude' && subjects.some(isSender))
-    .map(({ by }) => memberId(by));
+    .map(({ by }) => by);
 }
 
 /** The IDs of this peer's valid invitations in a log, and in the logs that it has replaced. */
@@ -292,15 +292,17 @@ async function take(
     return take(parts, known, message);
   } else if (isDropped && !hasOtherRoot && !draft.isMember) {
     // Of two copies that have excluded each other's members, `join` enters the one of the newest invitation.
-    // A peer that is excluded itself has no side to change.
-    const isExcluded = draft.state.standingOf(own.publicKey) === 'excluded' && !log.isFromStranger;
-    if (isExcluded && excludersOf(draft.state, message).length > 0) return true;
+    // That needs a valid invitation in each. Otherwise an exclusion holds, unless its author is out too.
+    const isOut = ownKeyIn(own, draft.state) === undefined && !log.isFromStranger;
+    const holds = (by: string) => ['member', 'left'].includes(draft.state.standingOf(by));
+    if (isOut && excludersOf(draft.state, message).some(holds)) return true;
     if (limitedStateOf({ updates }, STEPS_MAX)?.members.has(from) !== true) return true;
     if (log.status === 'joined') draft.set({ status: 'invited' });
   } else {
     // A leave does not cancel this peer's exclusions, and their subjects can only hear of them now.
     const isOwed = () =>
-      log.status === 'left' && excludersOf(draft.state, message).some((id) => own.isOwn(id));
+      log.status === 'left' &&
+      excludersOf(draft.state, message).some((by) => own.isOwn(memberId(by)));
     if (kind === 'notice' || (log.status !== 'joined' && !isOwed())) return true;
     const state = hasOtherRoot ? draft.state : after;
     // An inviter lists this peer, and would take the exclusion in a notice from it.

@@ -77,8 +77,7 @@ export class Knowledge {
 
   /**
    * The excluded peer has split the group by an exclusion of its own, and invited this peer to its side.
-   * The loser of a mutual exclusion can get there by anyone's invitation. An author that is out itself gives up
-   * its exclusion by accepting the excluded peer's invitation.
+   * The author of an exclusion never changes sides.
    */
   mayChangeSides(name: string, exclusion: Command): boolean {
     const later = this.commands.slice(this.commands.indexOf(exclusion));
@@ -87,13 +86,10 @@ export class Knowledge {
     const isInvited = later.some(({ verb, who }) => verb === 'invite' && who === name);
     if (exclusion.isForgotten && isInvited && this.about(exclusion.by, 'rekey').length > 0)
       return true;
-    const isMutual = name === exclusion.by && own.some(({ who }) => who === name);
     return (
-      (own.length > 0 || (name === exclusion.by && this.about(name, 'exclude').length > 0)) &&
-      later.some(
-        ({ verb, by, who }) =>
-          verb === 'invite' && who === name && (isMutual || by === exclusion.who),
-      )
+      name !== exclusion.by &&
+      own.length > 0 &&
+      later.some(({ verb, by, who }) => verb === 'invite' && who === name && by === exclusion.who)
     );
   }
 

@@ -492,13 +492,8 @@ export class Play {
     if (removals.some(({ verb }) => verb === 'leave' || this.#facts.unreliable.has(member)))
       if (await this.#command('invite', member, stranger)) await world.settle();
     if (await this.#join(stranger)) await world.settle();
-    // If the outsider's copy lists no member, the group has split, and the invitee has to change sides.
-    if (world.members(stranger)?.some((name) => members.has(name)) === false) {
-      await this.#command('leave', stranger);
-      await this.#command('invite', member, stranger, { isRedundant: true });
-      await world.settle();
-      if (await this.#join(stranger)) await world.settle();
-    }
+    // If the outsider's copy lists no member, the group has split, and the invitee stays on its side.
+    if (world.members(stranger)?.some((name) => members.has(name)) === false) return;
     const expected = String([...members, stranger].toSorted());
     for (const name of members)
       if (String(world.members(name)) !== expected)

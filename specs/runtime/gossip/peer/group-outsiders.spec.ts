@@ -417,3 +417,25 @@ it(
     expect(await listAt(cy, at)).toEqual(['ann']);
   },
 );
+
+it(
+  'a peer that has left cannot join the copy of a member whom it knows to be excluded',
+  { tags: ['slow'] },
+  async () => {
+    await using at = await lossyWorld('cy');
+    const [ann, bob, cy] = at.peers;
+    await bob.api.addPeer({ publicKey: keyOf(cy), name: 'cy' });
+    await cy.api.addPeer({ publicKey: keyOf(bob), name: 'bob' });
+    await found(at, ann, bob);
+    at.relay.loses = ({ header }) => header.recipient_id === bob.own.peerId;
+    await change(ann, 'rotate', bob);
+    await change(ann, 'invite', cy);
+    await at.run(at.peers);
+    await change(cy, 'join');
+    await change(cy, 'leave');
+
+    await change(bob, 'invite', cy);
+    await at.run(at.peers);
+    await expect(change(cy, 'join')).rejects.toThrow('a new group name');
+  },
+);
