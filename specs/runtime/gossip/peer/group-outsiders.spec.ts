@@ -435,6 +435,7 @@ it(
     await change(cy, 'leave');
 
     await change(bob, 'invite', cy);
+    await change(bob, 'rotate', ann);
     await at.run(at.peers);
     await expect(change(cy, 'join')).rejects.toThrow('a new group name');
   },
