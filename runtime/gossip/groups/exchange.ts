@@ -183,15 +183,25 @@ function isAdmitted(before: State, merged: GroupLog['updates'], message: Receive
   return state?.members.has(message.from) === true && hasSeat(state, message, after);
 }
 
-/** The keys that have excluded the sender, unless it is a member again. */
-function excludersOf(state: State, message: Received): string[] {
+/** The exclusions of the sender, unless it is a member again. */
+function exclusionsOf(state: State, message: Received): SignedUpdate[] {
   const identities = new Set(senderKeys(message).values().map(state.identityOf));
   const isSender = (key: string) =>
     identities.has(state.identityOf(key)) && state.standingOf(key) === 'excluded';
   return state
     .missingAt([])
-    .filter(({ type, subjects }) => type === 'exclude' && subjects.some(isSender))
-    .map(({ by }) => by);
+    .filter(({ type, subjects }) => type === 'exclude' && subjects.some(isSender));
+}
+
+/** Whether the author of an update is still a member, or has left while knowing of it. */
+function isUndisputed(state: State, update: SignedUpdate): boolean {
+  const standing = state.standingOf(update.by);
+  if (standing !== 'left') return standing === 'member';
+  const isAuthor = (key: string) => state.identityOf(key) === state.identityOf(update.by);
+  const leaves = state
+    .missingAt([])
+    .filter(({ type, subjects }) => type === 'leave' && subjects.some(isAuthor));
+  return !state.missingAt(leaves.map(({ id }) => id)).includes(update);
 }
 
 /** The IDs of this peer's valid invitations in a log, and in the logs that it has replaced. */
@@ -292,17 +302,17 @@ async function take(
     return take(parts, known, message);
   } else if (isDropped && !hasOtherRoot && !draft.isMember) {
     // Of two copies that have excluded each other's members, `join` enters the one of the newest invitation.
-    // That needs a valid invitation in each. Otherwise an exclusion holds, unless its author is out too.
+    // That needs a valid invitation in each. Otherwise an undisputed exclusion holds.
     const isOut = ownKeyIn(own, draft.state) === undefined && !log.isFromStranger;
-    const holds = (by: string) => ['member', 'left'].includes(draft.state.standingOf(by));
-    if (isOut && excludersOf(draft.state, message).some(holds)) return true;
+    const holds = (one: SignedUpdate) => isUndisputed(draft.state, one);
+    if (isOut && exclusionsOf(draft.state, message).some(holds)) return true;
     if (limitedStateOf({ updates }, STEPS_MAX)?.members.has(from) !== true) return true;
     if (log.status === 'joined') draft.set({ status: 'invited' });
   } else {
     // A leave does not cancel this peer's exclusions, and their subjects can only hear of them now.
     const isOwed = () =>
       log.status === 'left' &&
-      excludersOf(draft.state, message).some((by) => own.isOwn(memberId(by)));
+      exclusionsOf(draft.state, message).some(({ by }) => own.isOwn(memberId(by)));
     if (kind === 'notice' || (log.status !== 'joined' && !isOwed())) return true;
     const state = hasOtherRoot ? draft.state : after;
     // An inviter lists this peer, and would take the exclusion in a notice from it.

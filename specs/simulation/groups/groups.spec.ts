@@ -109,6 +109,11 @@ it.each([
     'exclude ann bob; exclude bob ann; moment; off bob; say cy; moment; rotate cy; ban ann ed; ban ann di; settle; meet; invite cy bob; off bob; say cy',
   ],
   [
+    'the exclusion by a restored peer that had left does not lock out its invitee',
+    870_194,
+    'exclude ann cy; rotate cy; off cy; leave ann; meet; invite bob ann; exclude bob ann; settle; rename ann bob; meet',
+  ],
+  [
     'an invitee announces two key changes in reverse order',
     860_743,
     'invite ann di; leave cy; rekey di; block bob ann; rekey di; ban bob di',
