@@ -148,7 +148,13 @@ export function groupStateOf<Update extends GroupUpdate>(
   const leavers = new Set<string>();
   const missed = (seat: Fact<Update>) =>
     removalsOf(seat.key).filter((removal) => !follows(seat.update, removal));
-  const validSeatsOf = (key: string) => seatsOf(key).filter((seat) => missed(seat).length === 0);
+  // Everybody but the founder enters a created group by an invitation. An `adopt` does not repair a void one.
+  const isCreated = roots.some(({ type }) => type === 'create');
+  const invitees = new Set(isCreated ? factsOf('invite').map(({ key }) => identityOf(key)) : []);
+  const isVoid = (key: string): boolean =>
+    invitees.has(identityOf(key)) && seatsOf(key).every(({ update }) => update.type === 'adopt');
+  const validSeatsOf = (key: string) =>
+    isVoid(key) ? [] : seatsOf(key).filter((seat) => missed(seat).length === 0);
   for (const [identity, own] of seats) {
     const valid = validSeatsOf(identity);
     const newest = valid.at(-1);
@@ -156,7 +162,8 @@ export function groupStateOf<Update extends GroupUpdate>(
     if (newest && key) {
       members.set(key, (valid.find(({ update }) => !isRoot(update)) ?? newest).update);
       listedKeys.set(identity, key);
-    } else if (!newest && own.some((seat) => missed(seat).every(isLeave))) leavers.add(identity);
+    } else if (!newest && !isVoid(identity) && own.some((seat) => missed(seat).every(isLeave)))
+      leavers.add(identity);
   }
   const named = new Set(
     factsOf('create', 'adopt', 'invite', 'exclude', 'leave', 'move').map(({ key }) => key),
@@ -207,11 +214,14 @@ export function groupStateOf<Update extends GroupUpdate>(
     keysFor(member: string): Update[] {
       const seat = members.get(member);
       if (seat === undefined) return [];
+      // A root that lacks the member may belong to a peer that has excluded it on an earlier release.
+      if (isRoot(seat))
+        return groupKeys.filter((key) => seatsOf(member).some(({ update }) => knew(key, update)));
       const earlier = groupKeys.filter((update) => knew(seat, update));
       return history.outside(earlier.flatMap(({ parents }) => parents)).filter(isKey);
     },
 
-    /** What shows a former member that it is out: the removals of it and of its inviters, with their past. */
+    /** What shows a peer that it is out: a void invitation, and the removals of it and of its inviters, with their past. */
     noticeFor(key: string): Update[] {
       if (!named.has(key)) return [];
       const identities = new Set([identityOf(key)]);
@@ -221,7 +231,10 @@ export function groupStateOf<Update extends GroupUpdate>(
       const ends = factsOf('exclude', 'leave', 'move').filter((end) =>
         identities.has(identityOf(end.key)),
       );
-      const reasons = [...roots, ...ends.map(({ update }) => update)];
+      const invitations = isVoid(key)
+        ? factsOf('invite').filter((one) => identityOf(one.key) === identityOf(key))
+        : [];
+      const reasons = [...roots, ...[...invitations, ...ends].map(({ update }) => update)];
       const others = new Set(history.outside(reasons.map(({ id }) => id)));
       return all.filter((update) => !others.has(update));
     },

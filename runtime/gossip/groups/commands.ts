@@ -37,7 +37,7 @@ function whyOut({ own }: RowParts, log: GroupLog): string {
     (key) => !own.isOwn(memberId(key)) && state.standingOf(key) === 'excluded',
   );
   const split = mayBeSplit
-    ? ' If the inviter was excluded from that group, it must use a new group name.'
+    ? ' If the inviter was excluded from that group, ask another member, or use a new group name.'
     : '';
   return `${what}. Ask a member for a new invitation.${split}`;
 }
@@ -224,8 +224,11 @@ async function invitationsTo(parts: GroupParts, name: string): Promise<Text[]> {
     const sent = invitationIn(
       decodeText(envelope, await store.keysOf([to]), { own, groups: [] }).text,
     );
-    if (sent?.name === name && sent.key === null && sent.members.length === 0)
-      found = found.filter((one) => memberId(one.from) !== to && !isStaleIn('left', one));
+    if (sent?.name !== name || sent.key !== null || sent.members.length > 0) continue;
+    // An invitation that a newer one has replaced does not return when this peer leaves.
+    const isEnded = ({ from }: Text): boolean => memberId(from) === to;
+    if (found.slice(-1).some(isEnded)) found = [];
+    found = found.filter((one) => !isEnded(one) && !isStaleIn('left', one));
   }
   return found;
 }

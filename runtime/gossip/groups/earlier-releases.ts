@@ -194,7 +194,7 @@ function restateKey(
     for (const [type, keys] of Map.groupBy(omitted, removalOf))
       draft.issue(type, keys, { restates });
     draft.issue('key', [id]);
-    if (added.length > 0 && draft.hasRivalKey) draft.rotate();
+    if (added.length + omitted.length > 0 && draft.hasRivalKey) draft.rotate();
   } else if (isLeaked && !isKnown && isLatest) draft.rotate();
   else if (added.length > 0 && id !== state.key) draft.share(draft.earlierMembers);
 }

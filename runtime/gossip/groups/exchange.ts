@@ -68,10 +68,13 @@ function senderKeys({ from, updates }: Received): Set<string> {
   return keys;
 }
 
-const isListed = ({ members }: State, message: Received): boolean =>
+const listedKeyOf = ({ members }: State, message: Received): string | undefined =>
   senderKeys(message)
     .values()
-    .some((key) => members.has(key));
+    .find((key) => members.has(key));
+
+const isListed = (state: State, message: Received): boolean =>
+  listedKeyOf(state, message) !== undefined;
 
 /**
  * Groups with a common root are the same. So are the copies that members made of one group at their upgrade.
@@ -257,7 +260,8 @@ async function take(
   const { from, name, kind } = message;
   const log = same ?? { ...emptyLog(name), isFromStranger: true };
   const draft = new GroupDraft(parts, log);
-  const isMember = isListed(draft.state, message);
+  const listed = listedKeyOf(draft.state, message);
+  const isMember = listed !== undefined;
 
   const ids = new Set(log.updates.map(({ id }) => id));
   const news = [];
@@ -287,6 +291,7 @@ async function take(
 
   // Anyone can make a root, so a new one cannot vouch for its sender.
   const hasOtherRoot = same !== undefined && news.some(isRoot);
+  const isInvitation = kind !== 'notice' && namesThisPeer(own, news, 'invite');
   const kept = same && kind !== 'notice' ? fromInvitation(own, log, after, message) : undefined;
   const isDropped = kept !== undefined && kept.size < merged.updates.length;
   const updates = isDropped ? merged.updates.filter(({ id }) => kept.has(id)) : merged.updates;
@@ -297,7 +302,7 @@ async function take(
   };
   if (isAccepted()) {
     if (same === undefined && ownKeyIn(own, after) === undefined) return true;
-  } else if (hasOtherRoot && kind !== 'notice' && namesThisPeer(own, news, 'invite')) {
+  } else if (hasOtherRoot && isInvitation && !(isMember && draft.isMember)) {
     // The new root cannot change the stored log, but it can invite as any other group can.
     return take(parts, known, message);
   } else if (isDropped && !hasOtherRoot && !draft.isMember) {
@@ -318,8 +323,9 @@ async function take(
     // An inviter lists this peer, and would take the exclusion in a notice from it.
     const isOut = !isDropped && state.listedKeyOf(from) === undefined;
     if (isMember) {
-      noteHeads(draft, message);
-      if (await draft.isDue(from, 'invitation', HOURLY_ANSWERS_MAX)) draft.tell(from);
+      // The sender's moves are refused with the rest, so it gets its invitation under the listed key.
+      noteHeads(draft, { ...message, from: listed });
+      if (await draft.isDue(listed, 'invitation', HOURLY_ANSWERS_MAX)) draft.tell(listed);
     } else if (isOut && (await draft.isDue(from, 'notice', HOURLY_ANSWERS_MAX)))
       draft.notify(from, message.heads, state);
     await draft.commit();

@@ -65,6 +65,10 @@ it.each([
   ["an excluded member's invitee does not bring its adopted list along", 820_047],
   ['an excluded peer takes a notice from a member with a new key', 820_107],
   ['an invitation with a further root is not refused', 821_036],
+  ['a key is not passed to a peer that its root lacks', 822_026],
+  ["a rival key does not undo an earlier release's exclusion", 822_187],
+  ['a member that has its own copy of the group gets its invitation', 823_124],
+  ["a peer that has left does not join again by an excluded member's old invitation", 823_239],
 ])('%s', needs('an earlier release'), async (_, seed) => {
   expect(await faultsIn('mixed', seed, 1)).toEqual([]);
 });

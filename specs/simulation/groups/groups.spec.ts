@@ -114,6 +114,16 @@ it.each([
     'exclude ann cy; rotate cy; off cy; leave ann; meet; invite bob ann; exclude bob ann; settle; rename ann bob; meet',
   ],
   [
+    'a restored member with a new key gets the invitation that it has lost',
+    961_935,
+    'exclude bob ann; leave bob; meet; invite cy ann; settle; rekey ann; restore ann',
+  ],
+  [
+    'a restored invitee that has joined by the text of a void invitation is told',
+    861_283,
+    'exclude cy ann; invite ann ed; moment; restore ed; block ann di; lose ed',
+  ],
+  [
     'an invitee announces two key changes in reverse order',
     860_743,
     'invite ann di; leave cy; rekey di; block bob ann; rekey di; ban bob di',
