@@ -484,13 +484,16 @@ export class Play {
     const mayHaveLeft = (name: string) =>
       !this.#facts.isCertain(name) && this.#facts.about(name, 'leave').length > 0;
     if ([...members].some(mayHaveLeft)) return;
-    await this.#command('invite', member, stranger);
+    // A removed peer cannot tell which of two peers was excluded first, and keeps to the exclusion that it has.
+    const removals = this.#facts.removals(stranger);
+    const inviter = removals.length > 0 ? [...members].find((name) => name !== victim) : member;
+    if (inviter === undefined) return;
+    await this.#command('invite', inviter, stranger);
     await world.settle();
     // An invitation answers only the removals that its author knew of. A restored author has forgotten some, and
     // nobody takes a leave from a peer whose invitation was void.
-    const removals = this.#facts.removals(stranger);
-    if (removals.some(({ verb }) => verb === 'leave' || this.#facts.unreliable.has(member)))
-      if (await this.#command('invite', member, stranger)) await world.settle();
+    if (removals.some(({ verb }) => verb === 'leave' || this.#facts.unreliable.has(inviter)))
+      if (await this.#command('invite', inviter, stranger)) await world.settle();
     if (await this.#join(stranger)) await world.settle();
     // If the outsider's copy lists no member, the group has split, and the invitee stays on its side.
     if (world.members(stranger)?.some((name) => members.has(name)) === false) return;
