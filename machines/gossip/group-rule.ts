@@ -64,8 +64,11 @@ export function groupStateOf<Update extends GroupUpdate>(
   const moves = Map.groupBy(factsOf('move'), ({ update }) => update.by);
   const links = new Map<string, string>();
   const identityOf = (key: string): string => {
-    for (let next; (next = links.get(key)) !== undefined; key = next) step();
-    return key;
+    let identity = key;
+    for (let next; (next = links.get(identity)) !== undefined; identity = next) step();
+    // A long chain of moves is followed once per key.
+    if (identity !== key) links.set(key, identity);
+    return identity;
   };
   for (const { update, key } of factsOf('move'))
     if (identityOf(key) !== identityOf(update.by))
@@ -148,11 +151,14 @@ export function groupStateOf<Update extends GroupUpdate>(
   const leavers = new Set<string>();
   const missed = (seat: Fact<Update>) =>
     removalsOf(seat.key).filter((removal) => !follows(seat.update, removal));
-  // Everybody but the founder enters a created group by an invitation. An `adopt` does not repair a void one.
+  // Everybody but the founder enters a created group by an invitation. An invitee's own `adopt` does not repair a void one.
   const isCreated = roots.some(({ type }) => type === 'create');
   const invitees = new Set(isCreated ? factsOf('invite').map(({ key }) => identityOf(key)) : []);
   const isVoid = (key: string): boolean =>
-    invitees.has(identityOf(key)) && seatsOf(key).every(({ update }) => update.type === 'adopt');
+    invitees.has(identityOf(key)) &&
+    seatsOf(key).every(
+      ({ update }) => update.type === 'adopt' && identityOf(update.by) === identityOf(key),
+    );
   const validSeatsOf = (key: string) =>
     isVoid(key) ? [] : seatsOf(key).filter((seat) => missed(seat).length === 0);
   for (const [identity, own] of seats) {

@@ -37,7 +37,7 @@ function whyOut({ own }: RowParts, log: GroupLog): string {
     (key) => !own.isOwn(memberId(key)) && state.standingOf(key) === 'excluded',
   );
   const split = mayBeSplit
-    ? ' If the inviter was excluded from that group, ask another member, or use a new group name.'
+    ? ' If this peer has seen an exclusion of the inviter, ask another member, or use a new group name.'
     : '';
   return `${what}. Ask a member for a new invitation.${split}`;
 }
@@ -225,10 +225,13 @@ async function invitationsTo(parts: GroupParts, name: string): Promise<Text[]> {
       decodeText(envelope, await store.keysOf([to]), { own, groups: [] }).text,
     );
     if (sent?.name !== name || sent.key !== null || sent.members.length > 0) continue;
-    // An invitation that a newer one has replaced does not return when this peer leaves.
-    const isEnded = ({ from }: Text): boolean => memberId(from) === to;
-    if (found.slice(-1).some(isEnded)) found = [];
-    found = found.filter((one) => !isEnded(one) && !isStaleIn('left', one));
+    // The leave ends this member's texts, and the earlier ones of peers who have listed this member.
+    const isTo = (key: string): boolean => memberId(key) === to;
+    const earlier = found.slice(0, found.findLastIndex(({ from }) => isTo(from)) + 1);
+    const senders = earlier.filter(({ from, members }) => [from, ...members].some(isTo));
+    const ended = new Set(senders.map(({ from }) => from));
+    const isEnded = ({ from }: Text, at: number): boolean => at < earlier.length && ended.has(from);
+    found = found.filter((one, at) => !isEnded(one, at) && !isStaleIn('left', one));
   }
   return found;
 }

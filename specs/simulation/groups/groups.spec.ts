@@ -4,7 +4,9 @@
  */
 import { expect, it } from 'vitest';
 import { checkSeed, play } from './command.ts';
+import { NAMES } from './history.ts';
 import { openReleases } from './releases.ts';
+import { World } from './world.ts';
 
 it.each([740_084])('a group breaks no rule: seed %i', async (seed) => {
   using code = openReleases();
@@ -132,4 +134,25 @@ it.each([
   using code = openReleases();
   const steps = text.split('; ').map((step) => step.split(' '));
   expect((await play(code, { seed, steps })).faults).toEqual([]);
+});
+
+it('a leave keeps the invitation to another group of the same name', async () => {
+  using code = openReleases();
+  await using world = new World(1, code, Object.fromEntries(NAMES.map((one) => [one, 'current'])));
+  await world.open();
+  for (const name of NAMES) await world.start(name);
+  await world.unfriend('cy', 'di');
+  const steps =
+    'create ann; invite ann cy; join cy; create di; invite di cy; rotate ann; leave cy; join cy';
+  for (const step of steps.split('; ')) {
+    await world.run(...step.split(' '));
+    await world.settle();
+  }
+  expect(world.members('cy')).toEqual(['cy', 'di']);
+});
+
+it('a former member refuses an inviter whose exclusion it has seen, and accepts another', async () => {
+  using code = openReleases();
+  for (const seed of [880_152, 880_404])
+    expect((await checkSeed(code, seed, 'current')).faults).toEqual([]);
 });

@@ -484,24 +484,29 @@ export class Play {
     const mayHaveLeft = (name: string) =>
       !this.#facts.isCertain(name) && this.#facts.about(name, 'leave').length > 0;
     if ([...members].some(mayHaveLeft)) return;
-    // A removed peer cannot tell which of two peers was excluded first, and keeps to the exclusion that it has.
-    const removals = this.#facts.removals(stranger);
-    const inviter = removals.length > 0 ? [...members].find((name) => name !== victim) : member;
-    if (inviter === undefined) return;
-    await this.#command('invite', inviter, stranger);
+    await this.#command('invite', member, stranger);
     await world.settle();
     // An invitation answers only the removals that its author knew of. A restored author has forgotten some, and
     // nobody takes a leave from a peer whose invitation was void.
-    if (removals.some(({ verb }) => verb === 'leave' || this.#facts.unreliable.has(inviter)))
-      if (await this.#command('invite', inviter, stranger)) await world.settle();
+    const removals = this.#facts.removals(stranger);
+    if (removals.some(({ verb }) => verb === 'leave' || this.#facts.unreliable.has(member)))
+      if (await this.#command('invite', member, stranger)) await world.settle();
     if (await this.#join(stranger)) await world.settle();
+    // A removed peer cannot tell which of two peers was excluded first. It refuses the victim, so another member invites.
+    const isRefused = member === victim && removals.length > 0 && !world.members(stranger);
+    const other = [...members].find((name) => name !== victim);
+    if (isRefused && other) {
+      await this.#command('invite', other, stranger, { isRedundant: true });
+      await world.settle();
+      if (await this.#join(stranger)) await world.settle();
+    }
     // If the outsider's copy lists no member, the group has split, and the invitee stays on its side.
     if (world.members(stranger)?.some((name) => members.has(name)) === false) return;
     const expected = String([...members, stranger].toSorted());
     for (const name of members)
       if (String(world.members(name)) !== expected)
         this.#fail('final', `${stranger} carried the updates of ${outsider} to ${name}`);
-    if (String(world.members(stranger)) !== expected)
+    if (String(world.members(stranger)) !== expected && (other || !isRefused))
       this.#fail(
         'dropped',
         `${stranger} lists [${world.members(stranger) ?? ''}], not [${expected}]`,
