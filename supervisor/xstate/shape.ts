@@ -20,7 +20,7 @@ import {
   RESUME_COMMAND,
   STOP_COMMAND,
 } from '../delivery/commands.ts';
-import { Cell, type CellHost } from '../delivery/cell.ts';
+import { Cell, type CellHost, type QueuedEvent } from '../delivery/cell.ts';
 import type { TransitionDefinition } from '../inspection/inspection.types.ts';
 import { supervisorError } from '../errors.ts';
 import { XSTATE_VERSION, assign, fromCallback } from './five.ts';
@@ -66,6 +66,8 @@ export interface ActorInternals {
   earlyEvents?: EventObject[] | undefined;
   /** See `reportStartOnce`. */
   hasReported?: boolean;
+  /** The last event that a callback or observable has sent between steps. A WeakMap would make a promise a third slower. */
+  lastInput?: QueuedEvent | undefined;
   [CELL]?: Cell;
 }
 
