@@ -89,6 +89,8 @@ class LeanActor {
   _processingStatus = 0;
   [CELL]: Cell | undefined = undefined;
   used: Used | undefined = undefined;
+  /** Until the start: the shared initial snapshot with the actor's own context. See `own-context.ts`. */
+  declare copiedStart?: Snapshot<unknown> | undefined;
   /** Always present, so that inspected and uninspected actors share one hidden class in V8. */
   [MICROSTEPS] = 0;
   #mailbox: LeanMailbox | undefined = undefined;
@@ -267,7 +269,9 @@ class LeanActor {
   start(): this {
     const { used, _snapshot: snapshot, system, input } = this;
     const isUntouched = this._processingStatus === NOT_STARTED && !used && !this.#mailbox;
-    if (!isUntouched || !snapshot || !isSharedStart(this.logic, snapshot)) {
+    const isCopy = snapshot === this.copiedStart;
+    if (this.copiedStart) this.copiedStart = undefined;
+    if (!isUntouched || !snapshot || !(isCopy || isSharedStart(this.logic, snapshot))) {
       // Queue events that arrive during the start until it completes.
       this.#mailbox ??= new LeanMailbox(this, false);
       inherited.start.call(this);

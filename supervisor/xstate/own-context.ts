@@ -7,6 +7,7 @@ import type { Plans } from './adapter.ts';
 import { isMachine, type ActorInternals } from './shape.ts';
 
 interface Starting extends ActorInternals {
+  copiedStart?: Snapshot<unknown>;
   _initState(this: Starting, snapshot: Snapshot<unknown> | undefined): void;
 }
 
@@ -64,12 +65,9 @@ function initFromShared(
   shared: AnyMachineSnapshot,
   stored?: Snapshot<unknown>,
 ): void {
-  if (stored) initWithOwnContext.call(this, stored);
-  else
-    this._snapshot = {
-      ...shared,
-      context: copyOfData(shared.context as unknown),
-    } as AnyMachineSnapshot;
+  if (stored) return initWithOwnContext.call(this, stored);
+  const context = copyOfData(shared.context as unknown);
+  this._snapshot = this.copiedStart = { ...shared, context } as AnyMachineSnapshot;
 }
 
 function initWithOwnContext(this: Starting, stored: Snapshot<unknown> | undefined): void {
