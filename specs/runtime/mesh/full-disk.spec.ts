@@ -68,7 +68,9 @@ describe('a mesh on a full disk', needs('mount'), () => {
     for (let count = 0; count < 20; count++) expect(await callShop(mesh)).toBe('hello');
 
     await killWorkers(mesh);
-    await until(async () => (await mesh.status('worker')).state !== 'running', 'another state');
+    // The app may be degraded before the kill, so its state does not show that the process has ended.
+    const isGone = async () => (await mesh.status('worker')).instances[0]?.state === 'gone';
+    await until(isGone, 'the instance to be gone');
     expect(await mesh.status('worker')).toMatchObject({
       state: 'degraded',
       why: 'The state of its instances on node-1 is unknown, because it cannot be stored. Check whether the disk is full.',
