@@ -8,8 +8,8 @@ import { World } from './world.ts';
 const MODES = ['current', 'mixed', 'previous'] as const;
 type Mode = (typeof MODES)[number];
 
-/** The releases send different mail, so one seed gives them different delays. 0.5.0 is tried with several. */
-const ORDERS = 5;
+/** The releases send different mail, so one seed gives them different delays. Some faults of 0.5.0 need a rare order. */
+const ORDERS = 20;
 
 const print = (text: string) => process.stdout.write(`${text}\n`);
 
@@ -26,7 +26,8 @@ export async function play(code: Releases, history: History, newest: Release = '
     ([name, release]) => [name, release === 'current' ? newest : release],
   );
   await using world = new World(seed, code, Object.fromEntries(installed));
-  const game = new Play(world, newest);
+  const earlier = NAMES.filter((name) => (releases[name] ?? 'current') !== 'current');
+  const game = new Play(world, newest, earlier);
   await game.run(steps);
   return { faults: world.faults, done: game.done };
 }

@@ -34,6 +34,8 @@ export class Play {
   readonly #world: World;
   /** The release that an upgrade installs. */
   readonly #newest: Release;
+  /** The peers that await an upgrade. Where 0.5.0 stands for this checkout, they restart at the same steps. */
+  readonly #earlier: Set<string>;
   readonly #facts = new Knowledge();
   readonly #messages: Message[] = [];
   readonly #backups: Record<string, Set<Command>> = {};
@@ -43,8 +45,9 @@ export class Play {
   #isAlwaysCurrent: boolean;
   #isMailLost = false;
 
-  constructor(world: World, newest: Release) {
+  constructor(world: World, newest: Release, earlier: readonly string[]) {
     this.#world = world;
+    this.#earlier = new Set(earlier);
     this.#newest = newest;
     this.#isAlwaysCurrent = NAMES.every((name) => world.releases[name] === 'current');
   }
@@ -121,7 +124,7 @@ export class Play {
       device: () => this.#replaceDevice(name),
       namesake: () => this.#namesake(name),
       recreate: () => this.#recreate(name, other),
-      rollback: () => this.#upgrade(name, '0.5.0'),
+      rollback: () => this.#rollBack(name),
     };
     return (
       (await (actions[verb]?.() ?? (verb in actions || this.#command(verb, name, other)))) !== false
@@ -133,7 +136,7 @@ export class Play {
   }
 
   #isUpgraded(): boolean {
-    return NAMES.every((name) => this.#world.releases[name] === this.#newest);
+    return this.#earlier.size === 0;
   }
 
   async #command(
@@ -307,8 +310,16 @@ export class Play {
     return this.#world.run('leave', name);
   }
 
-  async #upgrade(name: string, release = this.#newest): Promise<boolean> {
-    if (this.#world.releases[name] === release) return false;
+  async #upgrade(name: string): Promise<boolean> {
+    return this.#earlier.delete(name) && this.#install(name, this.#newest);
+  }
+
+  #rollBack(name: string): Promise<boolean> {
+    this.#earlier.add(name);
+    return this.#install(name, '0.5.0');
+  }
+
+  async #install(name: string, release: Release): Promise<boolean> {
     this.#isAlwaysCurrent &&= release === 'current';
     await this.#world.upgrade(name, release);
     this.#backups[name] = new Set(this.#facts.of[name]);
