@@ -216,6 +216,16 @@ export function groupStateOf<Update extends GroupUpdate>(
       return wanted.every((removal) => made.some((update) => follows(update, removal)));
     },
 
+    /** Whether a member, or a peer that has merely left, made a group key after all exclusions, and nobody has replaced it. */
+    isKeyUsable: (hash: string): boolean =>
+      groupKeys.some(
+        (update) =>
+          update.subjects[0] === hash &&
+          ['member', 'left'].includes(standingOf(update.by)) &&
+          allRemovals.every((removal) => isLeave(removal) || follows(update, removal)) &&
+          !groupKeys.some((later) => later.subjects[0] !== hash && knew(later, update)),
+      ),
+
     /** A member gets the keys that had not been replaced when it was invited. */
     keysFor(member: string): Update[] {
       const seat = members.get(member);

@@ -159,7 +159,7 @@ const inviteFormerKey = (parts: GroupParts, name: string, key: string): Promise<
 /** Repeating either command changes nothing, but another group with this name is a conflict. */
 async function enter(parts: GroupParts, log: GroupLog | undefined, name: string, change: string) {
   const { own, paths } = parts;
-  const texts = await invitationsTo(parts, name);
+  const { texts, hasSentLeave } = await invitationsTo(parts, name);
   if (log) {
     const draft = new GroupDraft(parts, log);
     const seat = draft.state.members.get(ownKeyIn(own, draft.state) ?? '');
@@ -181,7 +181,7 @@ async function enter(parts: GroupParts, log: GroupLog | undefined, name: string,
 
   const draft =
     change === 'join'
-      ? await invitedDraft(parts, name, texts)
+      ? await invitedDraft(parts, name, texts, hasSentLeave)
       : new GroupDraft(parts, emptyLog(name));
   if (log) {
     draft.addSecrets(log.secrets);
@@ -195,6 +195,7 @@ async function enter(parts: GroupParts, log: GroupLog | undefined, name: string,
   draft.announceMoves();
   for (const text of texts)
     if (!text.isSigned && !draft.log.secrets.includes(text.key ?? '')) await restate(draft, text);
+  if (draft.isListOwed) draft.correctEarlierMembers();
   // An inviter that leaves deletes its keys, and the group's files need one.
   if (draft.log.secrets.length === 0) draft.rotate();
   draft.tellAll('request');
@@ -206,7 +207,7 @@ async function enter(parts: GroupParts, log: GroupLog | undefined, name: string,
 }
 
 /** The `group/1` invitations since this peer last left the group, oldest first. */
-async function invitationsTo(parts: GroupParts, name: string): Promise<Text[]> {
+async function invitationsTo(parts: GroupParts, name: string) {
   const { store, own } = parts;
   const hidden = new Set((await store.rules()).map(({ peerId }) => peerId));
   const logs = (await store.groupLogs()).filter((log) => log.name === name);
@@ -214,7 +215,9 @@ async function invitationsTo(parts: GroupParts, name: string): Promise<Text[]> {
   const isStaleIn = (status: GroupLog['status'], { from, isSigned }: Text): boolean =>
     !isSigned &&
     logs.some((log) => log.status === status && stateOf(log).standingOf(from) === 'excluded');
+  const currentId = await currentIds(store);
   let found: Text[] = [];
+  let hasSentLeave = false;
   for await (const { envelope } of sealedMessages(parts, 'direct')) {
     const { sender_id: sender, recipient_id: to } = envelope.header;
     const text = hidden.has(sender) ? undefined : await textIn(parts, envelope);
@@ -225,22 +228,28 @@ async function invitationsTo(parts: GroupParts, name: string): Promise<Text[]> {
       decodeText(envelope, await store.keysOf([to]), { own, groups: [] }).text,
     );
     if (sent?.name !== name || sent.key !== null || sent.members.length > 0) continue;
+    hasSentLeave = true;
     // The leave ends this member's texts, and the earlier ones of peers who have listed this member.
-    const isTo = (key: string): boolean => memberId(key) === to;
+    const isTo = (key: string): boolean => currentId(memberId(key)) === currentId(to);
     const earlier = found.slice(0, found.findLastIndex(({ from }) => isTo(from)) + 1);
     const senders = earlier.filter(({ from, members }) => [from, ...members].some(isTo));
     const ended = new Set(senders.map(({ from }) => from));
     const isEnded = ({ from }: Text, at: number): boolean => at < earlier.length && ended.has(from);
     found = found.filter((one, at) => !isEnded(one, at) && !isStaleIn('left', one));
   }
-  return found;
+  return { texts: found, hasSentLeave };
 }
 
 /**
  * The group of the newest invitation. Without signed updates, that invitation's list starts a log. A stored
  * group goes before that, because this peer has refused the updates of an inviter who is excluded.
  */
-async function invitedDraft(parts: GroupParts, name: string, texts: readonly Text[]) {
+async function invitedDraft(
+  parts: GroupParts,
+  name: string,
+  texts: readonly Text[],
+  hasSentLeave: boolean,
+) {
   const { store, own } = parts;
   const hidden = new Set((await store.rules()).map(({ peerId }) => peerId));
   const named = (await store.groupLogs()).filter((log) => log.name === name);
@@ -256,7 +265,8 @@ async function invitedDraft(parts: GroupParts, name: string, texts: readonly Tex
     );
   const newest =
     texts.findLast((text) => !text.isSigned || logsOf(text).length > 0) ?? texts.at(-1);
-  const hasLeft = named.some(({ status }) => status === 'left');
+  // A leave on an earlier release has left no log.
+  const hasLeft = hasSentLeave || named.some(({ status }) => status === 'left');
   const hasSeat = (log: GroupLog): boolean => {
     const seat = stateOf(log).members.get(ownKeyIn(own, stateOf(log)) ?? '');
     // A place on an adopted list does not invite a peer that has left.

@@ -5,7 +5,6 @@ import type { Envelope } from '../../../machines/gossip/envelope.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { PeerKey } from '../envelope-crypto.ts';
 import {
-  generationOf,
   invitationText,
   keyAfter,
   removeGroup,
@@ -14,7 +13,7 @@ import {
 } from '../peer/groups.ts';
 import type { RowParts } from '../peer/rows.ts';
 import type { GroupLog } from '../store/group-store.ts';
-import { filesOf, ownKeyIn, stateOf, type State } from './log.ts';
+import { currentSecretOf, filesOf, generationIn, ownKeyIn, stateOf, type State } from './log.ts';
 import { newlyReadable, owedMessages, releaseWithheld, sendOwed, showAgain } from './reading.ts';
 import {
   bytesOfHex,
@@ -64,6 +63,8 @@ export const emptyLog = (name: string): GroupLog => ({
 
 export class GroupDraft {
   log: GroupLog;
+  /** A text has changed the list in a way that not every earlier release follows. */
+  isListOwed = false;
   readonly parts: GroupParts;
   readonly #before: GroupLog;
   readonly #mail = new Map<string, GroupMessage['kind']>();
@@ -133,15 +134,19 @@ export class GroupDraft {
     this.share(this.others);
   }
 
+  /** The secret to write with. */
+  get secret(): string | undefined {
+    return currentSecretOf(this.parts.own, this.log);
+  }
+
   get hasKey(): boolean {
-    return this.log.secrets.some((secret) => secretId(secret) === this.state.key);
+    return this.secret !== undefined;
   }
 
   /** An earlier release takes a list only with its newest key. Of two equally new keys, that can be either. */
   get hasRivalKey(): boolean {
     const { secrets } = this.log;
-    const generationIn = (secret: string): number => generationOf(bytesOfHex(secret)) ?? 0;
-    const key = secrets.find((secret) => secretId(secret) === this.state.key) ?? '';
+    const key = this.secret ?? '';
     const isRival = (other: string) => other !== key && generationIn(other) >= generationIn(key);
     return generationIn(key) > 0 && this.earlierMembers.length > 0 && secrets.some(isRival);
   }
@@ -184,9 +189,18 @@ export class GroupDraft {
   /** Sends the current key and list as a `group/1` text. */
   share(members: readonly string[]): void {
     if (members.length === 0) return;
-    if (!this.hasKey) return this.rotate();
-    const key = this.log.secrets.find((secret) => secretId(secret) === this.state.key) ?? null;
+    const key = this.secret;
+    if (key === undefined) return this.rotate();
     this.say(members, { key, members: this.others });
+  }
+
+  /**
+   * Sends the earlier releases the current list, with a key that makes them take it. Their invitees join with the
+   * newest list that they get, however stale it is, so they get none without need.
+   */
+  correctEarlierMembers(): void {
+    if (this.hasRivalKey) this.rotate();
+    else this.share(this.earlierMembers);
   }
 
   /** False if this was asked `countMax` times within the last hour, and the group has not changed since. */

@@ -94,13 +94,16 @@ export async function restate(draft: GroupDraft, text: Text): Promise<void> {
   const listedAs = (one: string): string => {
     if (parts.own.isOwn(memberId(one))) return parts.own.publicKey;
     if (draft.state.standingOf(one) === 'excluded') return one;
-    return draft.state.listedKeyOf(one) ?? find(draft.others, memberId(one))[0] ?? one;
+    const listed = draft.state.listedKeyOf(one) ?? find(draft.others, memberId(one))[0];
+    return (
+      listed ?? successorsOf(draft.log, one).find((next) => draft.others.includes(next)) ?? one
+    );
   };
   const changeKey = (former: string, next: string): void => {
     if (draft.state.identityOf(former) === draft.state.identityOf(next)) return;
     if (draft.state.standingOf(next) !== 'member')
       draft.issue('invite', [next], { restates: former, atMs });
-    draft.issue('leave', [former], { restates: former });
+    draft.issue('leave', [former], { restates: former, atMs });
   };
 
   if (!draft.others.includes(listedAs(from))) return;
@@ -126,6 +129,19 @@ export async function restate(draft: GroupDraft, text: Text): Promise<void> {
     // The sender's new key has not taken effect here, so the excluded member has the current one.
     if (listed.length > 0) draft.rotate();
   }
+}
+
+/** The later keys of a peer. One text gave each of them an invitation, and the key before it a leave. */
+function successorsOf({ updates }: GroupLog, key: string): string[] {
+  const keys = new Set([key]);
+  for (const former of keys) {
+    const restated = updates.filter(({ restates }) => restates === former);
+    const leaves = restated.filter(({ type }) => type === 'leave');
+    for (const { id, type, subjects, atMs } of restated)
+      if (type === 'invite' && leaves.some((one) => one.atMs === atMs && one.parents.includes(id)))
+        for (const next of subjects) keys.add(next);
+  }
+  return [...keys].slice(1);
 }
 
 /** The text's time identifies it, so that a late copy does not cancel the invitation that answered it. */
@@ -180,10 +196,17 @@ function restateKey(
   const isNewKey = !isKnown && isLatest && !isLeaked;
   draft.addSecrets([secret]);
 
-  // A list can be weeks late. Only an unknown peer on it may be news, unless the list is older than the log.
+  // A list can be weeks late. An unknown peer on it is news, unless the list is older than the log.
   const isRecent = state.roots.every((root) => generation >= (root.generation ?? 0));
-  const isAdded = (key: string): boolean =>
-    state.standingOf(key) === 'unknown' ? isRecent : isLatest && state.standingOf(key) !== 'member';
+  // An excluded peer was invited again, unless the key is leaked.
+  const isNews = {
+    unknown: isRecent,
+    excluded: true,
+    left: isLatest,
+    void: isLatest,
+    member: false,
+  };
+  const isAdded = (key: string): boolean => isNews[state.standingOf(key)];
   const added = isLeaked ? [] : [...new Set(listed.filter(isAdded))];
   draft.issue('invite', added, { restates, atMs });
 
@@ -194,9 +217,9 @@ function restateKey(
     for (const [type, keys] of Map.groupBy(omitted, removalOf))
       draft.issue(type, keys, { restates });
     draft.issue('key', [id]);
-    if (added.length + omitted.length > 0 && draft.hasRivalKey) draft.rotate();
+    draft.isListOwed ||= added.length + omitted.length > 0 && draft.hasRivalKey;
   } else if (isLeaked && !isKnown && isLatest) draft.rotate();
-  else if (added.length > 0 && id !== state.key) draft.share(draft.earlierMembers);
+  else draft.isListOwed ||= !isLatest && added.some((key) => state.standingOf(key) === 'excluded');
 }
 
 /** Whether the author of an exclusion has invited the member again, in a message that overtook it. */

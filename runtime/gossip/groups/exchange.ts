@@ -118,6 +118,13 @@ function hasSeat(state: State, message: Received, union: State): boolean {
   return seats.some((seat) => isRoot(seat) || seat.restates !== undefined || !unknown.has(seat));
 }
 
+/** Whether a member was in the group before this peer. It may never have got its invitation as a signed update. */
+function isSenior(own: OwnKeys, state: State, member: string): boolean {
+  const ownSeats = state.seatsOf(ownKeyIn(own, state) ?? '');
+  const later = new Set(state.missingAt(ownSeats.map(({ id }) => id)));
+  return state.seatsOf(member).some((seat) => !later.has(seat));
+}
+
 const namesThisPeer = (
   own: OwnKeys,
   updates: readonly GroupUpdate[],
@@ -298,6 +305,8 @@ async function take(
   const isAccepted = (): boolean => {
     if (same === undefined) return after.members.has(from);
     if (isMember && (news.length === 0 || hasSeat(draft.state, message, after))) return true;
+    // Otherwise each would wait for the other to show its invitation.
+    if (isMember && hasOtherRoot && isDropped && isSenior(own, draft.state, listed)) return true;
     return !hasOtherRoot && isAdmitted(draft.state, merged.updates, message);
   };
   if (isAccepted()) {
@@ -387,8 +396,10 @@ function merge(draft: GroupDraft, message: Received, updates: GroupLog['updates'
   // The union is news to everybody if neither side had it. A sender that has just lost its place tells nobody else.
   if (!isSenderBehind && ['member', 'left'].includes(state.standingOf(from))) return;
   for (const key of [...others, ...draft.others]) draft.tell(key);
-  if (draft.isMember && others.toSorted().join() !== draft.others.toSorted().join())
-    draft.share(draft.earlierMembers);
+  // An earlier release may have taken a removed member back from a list that crossed the removal.
+  const hasRemoval = others.some((key) => state.standingOf(key) !== 'member');
+  if (!draft.isMember || !hasRemoval || draft.earlierMembers.length === 0) return;
+  if (state.key === undefined || draft.hasRivalKey) draft.rotate();
 }
 
 function noteHeads(draft: GroupDraft, { from, heads }: Received): void {

@@ -24,20 +24,52 @@ export function stateOf({ updates }: Pick<GroupLog, 'updates'>, stepsMax?: numbe
 export const ownKeyIn = (own: OwnKeys, { members }: State): string | undefined =>
   own.keys.map(({ publicKey }) => hexOf(publicKey)).find((key) => members.has(key));
 
+export const generationIn = (secret: string): number => generationOf(bytesOfHex(secret)) ?? 0;
+
+/** Newest first, as an earlier release orders them. */
+const byGeneration = (secrets: readonly string[]): string[] =>
+  secrets
+    .map((secret) => ({ secret, generation: generationIn(secret) }))
+    .toReversed()
+    .toSorted((a, b) => b.generation - a.generation)
+    .map(({ secret }) => secret);
+
+/** Whether a member came from an earlier release, and has not shown since that it is upgraded. */
+function hasEarlierMember(own: OwnKeys, log: GroupLog): boolean {
+  const restated = new Set(log.updates.map(({ restates }) => restates));
+  return [...stateOf(log).members].some(
+    ([key, { type, restates }]) =>
+      log.heads[key] === undefined &&
+      (type === 'adopt' || restates !== undefined || restated.has(key)) &&
+      !own.isOwn(memberId(key)),
+  );
+}
+
+/**
+ * The secret to write with. An earlier release takes the list that comes with a new key, even if that list is out
+ * of date. So while a member runs one, a leave, a move or an upgrade does not replace the key.
+ */
+export function currentSecretOf(own: OwnKeys, log: GroupLog): string | undefined {
+  const { key, roots, isKeyUsable } = stateOf(log);
+  if (key !== undefined) return log.secrets.findLast((secret) => secretId(secret) === key);
+
+  const [newest] = byGeneration(log.secrets);
+  if (newest === undefined || !hasEarlierMember(own, log)) return undefined;
+  // A later root's list may be the only record of an exclusion.
+  const isLatest = roots.every(({ generation = 0 }) => generationIn(newest) >= generation);
+  return isLatest && isKeyUsable(secretId(newest)) ? newest : undefined;
+}
+
 /** The group's files, from which an earlier release can continue. A peer that is no member has none. */
 export function filesOf(own: OwnKeys, log: GroupLog): Omit<Group, 'error'> | undefined {
   if (log.status !== 'joined' || log.secrets.length === 0) return undefined;
   const state = stateOf(log);
   if (ownKeyIn(own, state) === undefined) return undefined;
 
-  const rankOf = (secret: string): number =>
-    secretId(secret) === state.key
-      ? Number.MAX_SAFE_INTEGER
-      : (generationOf(bytesOfHex(secret)) ?? 0);
-  const ranked = log.secrets.map((secret) => ({ secret, rank: rankOf(secret) })).toReversed();
+  const secrets = new Set([currentSecretOf(own, log) ?? [], byGeneration(log.secrets)].flat());
   return {
     name: log.name,
-    keys: ranked.toSorted((a, b) => b.rank - a.rank).map(({ secret }) => bytesOfHex(secret)),
+    keys: Array.from(secrets, bytesOfHex),
     members: [...state.members.keys()].filter((key) => !own.isOwn(memberId(key))),
     excluded: state.named.filter((key) => state.standingOf(key) === 'excluded').toReversed(),
   };

@@ -14,7 +14,7 @@ import { receive, type Received } from './exchange.ts';
 import { readingKeys, stateOf } from './log.ts';
 import { accessTest, BATCH_MAX, confirm, keyFinder, opens, releaseWithheld } from './reading.ts';
 import { inTurn, joinedLog, joinedLogs } from './turn.ts';
-import { formerKeyIn, isGroupMessage, openMessage, secretId } from './wire.ts';
+import { formerKeyIn, isGroupMessage, openMessage } from './wire.ts';
 
 /** Greetings repair lost mail. A running peer sends them daily. */
 export const GREET_EVERY_MS = 24 * 60 * 60_000;
@@ -120,7 +120,7 @@ async function compareWithAuthor(parts: GroupParts, envelope: Envelope, hasKey: 
 
   for (const log of await joinedLogs(parts)) {
     const draft = new GroupDraft(parts, log);
-    const current = log.secrets.filter((secret) => secretId(secret) === draft.state.key);
+    const current = [draft.secret ?? []].flat();
     const isListed = find(draft.state.named, sender).some((key) => draft.state.listedKeyOf(key));
     if (!draft.isMember || (isListed && opens(parts, current, envelope))) continue;
     if (hasKey ? !opens(parts, log.secrets, envelope) : !isListed) continue;

@@ -8,7 +8,7 @@ import { currentIds } from '../peer/find.ts';
 import { decodeText, openWithAny, type RowParts } from '../peer/rows.ts';
 import { sealGroup } from '../sealed.ts';
 import type { GroupLog } from '../store/group-store.ts';
-import { stateOf, withKeys } from './log.ts';
+import { currentSecretOf, stateOf, withKeys } from './log.ts';
 import { bytesOfHex, memberId, secretId } from './wire.ts';
 
 /** Messages read per batch. */
@@ -129,7 +129,7 @@ export async function owedMessages(parts: RowParts, before: GroupLog, log: Group
 /** Idempotent, because a copy under the current key gets its nonce from the original's ID. */
 export async function sendOwed(parts: RowParts, log: GroupLog, owed: readonly Owed[]) {
   const { store, own } = parts;
-  const current = log.secrets.find((secret) => secretId(secret) === stateOf(log).key);
+  const current = currentSecretOf(own, log);
   for (const { envelope, member, needsNewKey } of owed) {
     const { message_id: id, sender_id: sender, created_at: atMs } = envelope.header;
     let copy: Envelope | undefined = needsNewKey ? undefined : envelope;

@@ -21,12 +21,15 @@ export function inTurn<Result>(parts: GroupParts, act: () => Promise<Result>): P
   return queue(async () => {
     await compareFiles(parts);
     const appliedRow = Math.max(await store.mark('groups'), await store.mark('updates'));
+    const owed = new Set<string>();
     for await (const { row, envelope } of sealedMessages(parts, 'direct', appliedRow)) {
       const text = await textIn(parts, envelope);
       if (text === undefined) continue;
-      await applyText(parts, text);
+      if (await applyText(parts, text)) owed.add(text.name);
       await store.setMark('updates', row);
     }
+    // A list from the middle of a backlog would undo the texts after it.
+    for (const name of owed) await correctEarlierMembers(parts, name);
     return act();
   });
 }
@@ -81,7 +84,16 @@ async function compareFiles(parts: GroupParts): Promise<void> {
     if (keys[0] && generationOf(keys[0]) !== undefined) await joinedLog(parts, name);
 }
 
-async function applyText(parts: GroupParts, text: Text): Promise<void> {
+async function correctEarlierMembers(parts: GroupParts, name: string): Promise<void> {
+  const log = await joinedLog(parts, name);
+  const draft = log && new GroupDraft(parts, log);
+  if (!draft?.isMember) return;
+  draft.correctEarlierMembers();
+  await draft.commit();
+}
+
+/** Returns whether the earlier releases need the resulting list. */
+async function applyText(parts: GroupParts, text: Text): Promise<boolean> {
   const { name, from } = text;
   const isListed = groupsIn(parts.paths.groups).some(
     (group) => group.name === name && (!text.isSigned || group.members.includes(from)),
@@ -100,11 +112,13 @@ async function applyText(parts: GroupParts, text: Text): Promise<void> {
     const draft = new GroupDraft(parts, log ?? emptyLog(name));
     if (draft.isMember && draft.state.members.has(from)) draft.tell(from);
     else if (await draft.isDue(from, text.envelope.header.message_id)) draft.tell(from, 'request');
-    return draft.commit();
+    await draft.commit();
+    return false;
   }
 
   const draft = joined && new GroupDraft(parts, joined);
-  if (!draft?.isMember) return;
+  if (!draft?.isMember) return false;
   await restate(draft, text);
   await draft.commit();
+  return draft.isListOwed;
 }

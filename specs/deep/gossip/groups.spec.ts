@@ -1,7 +1,9 @@
 /** Pinned histories of a group: see `specs/simulation/groups/README.md`. */
 import { expect, it } from 'vitest';
 import { checkSeed, play } from '../../simulation/groups/command.ts';
+import { historyOf, NAMES } from '../../simulation/groups/history.ts';
 import { openReleases } from '../../simulation/groups/releases.ts';
+import { World } from '../../simulation/groups/world.ts';
 import { needs } from '../../support/needs.ts';
 import { NIGHTLY } from '../../support/repetitions.ts';
 
@@ -69,9 +71,79 @@ it.each([
   ["a rival key does not undo an earlier release's exclusion", 822_187],
   ['a member that has its own copy of the group gets its invitation', 823_124],
   ["a peer that has left does not join again by an excluded member's old invitation", 823_239],
+  ['a stale list does not exclude the new key of a member', 823_391],
 ])('%s', needs('an earlier release'), async (_, seed) => {
   expect(await faultsIn('mixed', seed, 1)).toEqual([]);
 });
+
+it.each([
+  ['a key change sends no stale list', 823_219, 'rekey bob; say bob; leave ann; exclude cy bob'],
+  [
+    'an upgrade sends no stale list',
+    823_123,
+    'invite bob ed; rekey bob; settle; upgrade bob; exclude ann cy; rekey bob',
+  ],
+  [
+    "an excluded member sends no list to another member's invitee",
+    825_270,
+    'off bob; settle; invite bob ed; exclude ann cy; say bob; moment; say cy; moment; say ann; moment; settle; exclude bob ann; invite ann cy; upgrade bob',
+  ],
+  ['a rotation that crosses a leave is corrected', 825_587, 'settle; say cy; rotate bob; leave cy'],
+  [
+    'a leave before the upgrade needs a new invitation',
+    824_054,
+    'exclude bob ann; upgrade cy; exclude cy ann; invite ann di; exclude ann di; exclude cy bob; leave ann',
+  ],
+  [
+    "a leave ends the invitations of a member's former key",
+    824_235,
+    'rotate ann; rotate ann; rekey ann; exclude cy bob; meet; leave cy',
+  ],
+  [
+    'two rotations and invitations drop nobody',
+    824_705,
+    'rotate bob; invite bob ed; rotate ann; invite ann ed; upgrade bob',
+  ],
+  [
+    "an excluded founder's invitee follows a member",
+    824_748,
+    'say bob; gather; leave bob; gather; gather; gather; exclude cy ann; gather; say ann; gather; gather; invite cy di; gather',
+  ],
+])('in a mixed group, %s', needs('an earlier release'), async (_, seed, text) => {
+  using code = openReleases();
+  const steps = text.split('; ').map((step) => step.split(' '));
+  expect((await play(code, { ...historyOf(seed, true), seed, steps })).faults).toEqual([]);
+});
+
+it(
+  'a leave replaces the key once all members are upgraded',
+  needs('an earlier release'),
+  async () => {
+    using code = openReleases();
+    const releases = Object.fromEntries(
+      NAMES.map((one) => [one, one === 'ann' ? '0.5.0' : 'current']),
+    );
+    await using world = new World(1, code, releases);
+    const run = async (text: string) => {
+      for (const step of text.split('; ')) {
+        await world.run(...step.split(' '));
+        await world.settle();
+      }
+    };
+    await world.open();
+    for (const name of NAMES) await world.start(name);
+
+    await run(
+      'create ann; invite ann bob; invite ann cy; join bob; join cy; leave cy; say bob mixed',
+    );
+    await world.upgrade('ann', 'current');
+    await world.settle();
+    await run('say bob upgraded');
+
+    expect(['mixed', 'upgraded'].map((text) => world.hasKeyOf('cy', text))).toEqual([true, false]);
+    expect((await world.shown('ann')).toSorted()).toEqual(['mixed', 'upgraded']);
+  },
+);
 
 // This tests the generator.
 it(
