@@ -3,6 +3,7 @@
  * upgraded peer restates both as updates under its own signature, and accepts what 0.5.0 would accept.
  */
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
+import { currentIds } from '../peer/find.ts';
 import {
   excludedBy,
   generationOf,
@@ -107,7 +108,8 @@ export async function restate(draft: GroupDraft, text: Text): Promise<void> {
   };
 
   if (!draft.others.includes(listedAs(from))) return;
-  if (draft.state.standingOf(from) === 'unknown') changeKey(listedAs(from), from);
+  const isCurrent = (await currentIds(parts.store))(memberId(from)) === memberId(from);
+  if (draft.state.standingOf(from) === 'unknown' && isCurrent) changeKey(listedAs(from), from);
   // Whoever has a member's former key does not speak for that member.
   if (!draft.state.members.has(from)) return;
   const { [from]: _, ...heads } = draft.log.heads;

@@ -318,7 +318,8 @@ async function take(
     // Of two copies that have excluded each other's members, `join` enters the one of the newest invitation.
     // That needs a valid invitation in each. Otherwise an undisputed exclusion holds.
     const isOut = ownKeyIn(own, draft.state) === undefined && !log.isFromStranger;
-    const holds = (one: SignedUpdate) => isUndisputed(draft.state, one);
+    const unanswered = new Set(after.missingAt(message.heads).map(({ id }) => id));
+    const holds = (one: SignedUpdate) => unanswered.has(one.id) && isUndisputed(draft.state, one);
     if (isOut && exclusionsOf(draft.state, message).some(holds)) return true;
     if (limitedStateOf({ updates }, STEPS_MAX)?.members.has(from) !== true) return true;
     if (log.status === 'joined') draft.set({ status: 'invited' });

@@ -72,6 +72,8 @@ it.each([
   ['a member that has its own copy of the group gets its invitation', 823_124],
   ["a peer that has left does not join again by an excluded member's old invitation", 823_239],
   ['a stale list does not exclude the new key of a member', 823_391],
+  ["an invitation from a member's former key does not replace its new one", 826_191],
+  ['an invitee accepts an inviter who was invited again after an exclusion', 826_458],
 ])('%s', needs('an earlier release'), async (_, seed) => {
   expect(await faultsIn('mixed', seed, 1)).toEqual([]);
 });
