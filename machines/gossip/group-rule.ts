@@ -217,14 +217,20 @@ export function groupStateOf<Update extends GroupUpdate>(
     },
 
     /** Whether a member, or a peer that has merely left, made a group key after all exclusions, and nobody has replaced it. */
-    isKeyUsable: (hash: string): boolean =>
-      groupKeys.some(
+    isKeyUsable(hash: string): boolean {
+      // A root's list may be the only record of an exclusion.
+      const isOmitted = (seat: Fact<Update>) =>
+        isOutdated(seat) && standingOf(seat.key) !== 'member';
+      const records = factsOf('adopt').some(isOmitted) ? roots : [];
+      return groupKeys.some(
         (update) =>
           update.subjects[0] === hash &&
           ['member', 'left'].includes(standingOf(update.by)) &&
           allRemovals.every((removal) => isLeave(removal) || follows(update, removal)) &&
+          records.every((root) => knew(update, root)) &&
           !groupKeys.some((later) => later.subjects[0] !== hash && knew(later, update)),
-      ),
+      );
+    },
 
     /** A member gets the keys that had not been replaced when it was invited. */
     keysFor(member: string): Update[] {

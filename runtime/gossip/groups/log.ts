@@ -36,10 +36,12 @@ const byGeneration = (secrets: readonly string[]): string[] =>
 
 /** Whether a member came from an earlier release, and has not shown since that it is upgraded. */
 function hasEarlierMember(own: OwnKeys, log: GroupLog): boolean {
+  const signers = new Set(log.updates.map(({ by }) => by));
   const restated = new Set(log.updates.map(({ restates }) => restates));
   return [...stateOf(log).members].some(
     ([key, { type, restates }]) =>
       log.heads[key] === undefined &&
+      !signers.has(key) &&
       (type === 'adopt' || restates !== undefined || restated.has(key)) &&
       !own.isOwn(memberId(key)),
   );
@@ -50,14 +52,13 @@ function hasEarlierMember(own: OwnKeys, log: GroupLog): boolean {
  * of date. So while a member runs one, a leave, a move or an upgrade does not replace the key.
  */
 export function currentSecretOf(own: OwnKeys, log: GroupLog): string | undefined {
-  const { key, roots, isKeyUsable } = stateOf(log);
+  const state = stateOf(log);
+  const { key } = state;
   if (key !== undefined) return log.secrets.findLast((secret) => secretId(secret) === key);
 
   const [newest] = byGeneration(log.secrets);
   if (newest === undefined || !hasEarlierMember(own, log)) return undefined;
-  // A later root's list may be the only record of an exclusion.
-  const isLatest = roots.every(({ generation = 0 }) => generationIn(newest) >= generation);
-  return isLatest && isKeyUsable(secretId(newest)) ? newest : undefined;
+  return state.isKeyUsable(secretId(newest)) ? newest : undefined;
 }
 
 /** The group's files, from which an earlier release can continue. A peer that is no member has none. */

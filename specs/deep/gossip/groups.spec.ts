@@ -1,5 +1,5 @@
 /** Pinned histories of a group: see `specs/simulation/groups/README.md`. */
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { checkSeed, play } from '../../simulation/groups/command.ts';
 import { historyOf, NAMES } from '../../simulation/groups/history.ts';
 import { openReleases } from '../../simulation/groups/releases.ts';
@@ -117,35 +117,51 @@ it.each([
   expect((await play(code, { ...historyOf(seed, true), seed, steps })).faults).toEqual([]);
 });
 
-it(
-  'a leave replaces the key once all members are upgraded',
-  needs('an earlier release'),
-  async () => {
+describe('after the upgrade of a group of four', needs('an earlier release'), () => {
+  const START =
+    'create ann; invite ann bob; invite ann cy; invite ann di; settle; join bob; join cy; join di; settle';
+
+  /** Returns the texts that cy has the key of. */
+  async function readableByCy(history: string, annsRelease = '0.5.0'): Promise<string[]> {
     using code = openReleases();
-    const releases = Object.fromEntries(
-      NAMES.map((one) => [one, one === 'ann' ? '0.5.0' : 'current']),
-    );
-    await using world = new World(1, code, releases);
-    const run = async (text: string) => {
-      for (const step of text.split('; ')) {
-        await world.run(...step.split(' '));
-        await world.settle();
-      }
+    const releases = Object.fromEntries(NAMES.map((one) => [one, '0.5.0']));
+    await using world = new World(1, code, { ...releases, ann: annsRelease });
+    const actions = {
+      on: (name) => world.start(name),
+      off: (name) => world.stop(name),
+      settle: () => world.settle(),
+      upgrade: (name) => world.upgrade(name, 'current'),
+      block: (name, other) => world.setRule(name, other, 'blocked'),
     };
     await world.open();
     for (const name of NAMES) await world.start(name);
 
-    await run(
-      'create ann; invite ann bob; invite ann cy; join bob; join cy; leave cy; say bob mixed',
-    );
-    await world.upgrade('ann', 'current');
-    await world.settle();
-    await run('say bob upgraded');
+    const steps = `${START}; ${history}; settle`.split('; ').map((step) => step.split(' '));
+    for (const [verb, ...names] of steps)
+      await (actions[verb]?.(...names) ?? world.run(verb, ...names));
+    expect(world.faults).toEqual([]);
+    const texts = steps.flatMap(([verb, , text]) => (verb === 'say' ? text : []));
+    return texts.filter((text) => world.hasKeyOf('cy', text));
+  }
 
-    expect(['mixed', 'upgraded'].map((text) => world.hasKeyOf('cy', text))).toEqual([true, false]);
-    expect((await world.shown('ann')).toSorted()).toEqual(['mixed', 'upgraded']);
-  },
-);
+  it('a leave replaces the key once all members are upgraded', async () => {
+    const history =
+      'upgrade bob; upgrade di; settle; leave cy; settle; say bob mixed; upgrade ann; settle; say bob upgraded';
+    expect(await readableByCy(history)).toEqual(['mixed']);
+  });
+
+  it('a blocked member counts as upgraded', async () => {
+    const history =
+      'block ann bob; upgrade ann; upgrade bob; upgrade cy; upgrade di; settle; leave cy; settle; say ann secret';
+    expect(await readableByCy(history)).toEqual([]);
+  });
+
+  it("another member's newer key does not undo an exclusion on 0.4.0", async () => {
+    const history =
+      'off bob; upgrade bob; exclude ann cy; settle; off ann; upgrade ann; rotate bob; rotate bob; on bob; settle; off bob; on ann; settle; say ann secret';
+    expect(await readableByCy(history, '0.4.0')).toEqual([]);
+  });
+});
 
 // This tests the generator.
 it(
