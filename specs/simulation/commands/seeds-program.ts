@@ -50,12 +50,13 @@ const crashed = (error) => ({
   broken: [{ rule: 'error', kind: 'the history could not be played', details: error.stack }],
 });
 
-async function main({ firstSeed, seeds, seconds, modes, isTraced }): Promise<number> {
+async function main({ firstSeed, seeds, list, seconds, modes, isTraced }): Promise<number> {
   using folder = scratch();
   const products = await loadProducts(modes, folder.path);
   const results = [];
-  for (let seed = firstSeed; seed < firstSeed + seeds && process.uptime() < seconds; seed++)
+  for (let at = 0; at < (list?.length ?? seeds) && process.uptime() < seconds; at++)
     for (const mode of modes) {
+      const seed = list?.[at] ?? firstSeed + at;
       const result = await checkSeed(seed, mode, products).catch(crashed);
       const { description, trace, broken } = result;
       results.push({ ...result, seed, broken: broken.map(({ rule, kind }) => ({ rule, kind })) });
