@@ -3,13 +3,13 @@
  * messages written with a wrong clock.
  */
 import { fromPromise } from 'xstate';
-import type { Envelope } from '../../machines/gossip/envelope.ts';
 import { pause } from '../../machines/kernel/clock.ts';
 import { PRUNE_BATCH_MAX, PRUNE_INTERVAL_MS } from '../../machines/gossip/session-limits.ts';
 import { childSpec } from '../../supervisor/index.ts';
 import { EXPIRY_ID } from './paths.ts';
 import type { GossipPorts } from './ports/services.ts';
 import { backfill } from './intake.ts';
+import { signedAgain } from './signed-again.ts';
 
 type Ports = Pick<GossipPorts, 'clock' | 'store' | 'signer' | 'verifier' | 'counters' | 'renew'>;
 
@@ -71,18 +71,6 @@ async function redate({ store, signer }: Ports, nowMs: number): Promise<void> {
     await store.replace(redated, nowMs);
   }
 }
-
-/** The same message with a new timestamp, and therefore a new ID. */
-export const signedAgain = (signer: Ports['signer'], { header, body }: Envelope, nowMs: number) =>
-  signer.sign({
-    kind: header.kind,
-    recipientId: header.recipient_id,
-    body: Buffer.from(body, 'base64'),
-    createdAtMs: nowMs,
-    seq: header.seq,
-    ttlSeconds: header.ttl_seconds,
-    ...(header.reply_to === undefined ? {} : { replyTo: header.reply_to }),
-  });
 
 export const expiryChildSpec = (logic: ReturnType<typeof createExpiryLogic>) =>
   childSpec({

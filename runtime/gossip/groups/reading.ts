@@ -1,5 +1,5 @@
 /** Decides which group messages are shown, and passes on the ones that waited for a key or a member. */
-import { signedAgain } from '../../../actors/gossip/expiry.actor.ts';
+import { signedAgain } from '../../../actors/gossip/signed-again.ts';
 import { sendReceipts } from '../../../actors/gossip/receipts.ts';
 import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { bodyOf } from '../envelope-crypto.ts';

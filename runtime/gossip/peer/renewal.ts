@@ -1,5 +1,5 @@
 /** Repeats the messages that carry lasting state, so that no outage is too long to catch up after. */
-import { signedAgain } from '../../../actors/gossip/expiry.actor.ts';
+import { signedAgain } from '../../../actors/gossip/signed-again.ts';
 import type { GroupParts } from '../groups/draft.ts';
 import { greet, GREET_EVERY_MS } from '../groups/protocol.ts';
 import { memberId } from '../groups/wire.ts';
