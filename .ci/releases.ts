@@ -228,7 +228,7 @@ Version: ${DEBIAN_VERSION}
 Architecture: ${architecture}
 Maintainer: ${MAINTAINER}
 Installed-Size: ${Math.ceil(bytes / 1024)}
-Depends: libc6 (>= 2.28), libstdc++6 (>= 7)
+Depends: libatomic1, libc6 (>= 2.28), libstdc++6 (>= 7)
 Suggests: bubblewrap, iptables, passt, restic
 Section: admin
 Priority: optional

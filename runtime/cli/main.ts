@@ -9,7 +9,7 @@
 import * as modules from 'node:module';
 
 /** Must match `engines` in package.json. */
-const NODE_NEEDED = [24, 19];
+const NODE_NEEDED = [26, 5];
 const EXIT_TIMEOUT_MS = 2_000;
 
 const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);

@@ -16,7 +16,7 @@ const main = candidates
   .map((path) => new URL(path, import.meta.url))
   .find((url) => existsSync(url));
 const REASONS = {
-  ERR_UNKNOWN_FILE_EXTENSION: `the sources of mesh need Node 24.19 or newer, and this is ${process.versions.node}: get it from https://nodejs.org/en/download.`,
+  ERR_UNKNOWN_FILE_EXTENSION: `the sources of mesh need Node 26.5 or newer, and this is ${process.versions.node}: get it from https://nodejs.org/en/download.`,
   ERR_UNSUPPORTED_NODE_MODULES_TYPE_STRIPPING:
     'this copy of mycelium-mesh was installed without being built: install the packed file or the git URL, and allow its `prepare` script to run.',
 };

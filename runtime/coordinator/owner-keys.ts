@@ -50,7 +50,7 @@ export const ownerKeyPath = (folder: string, owner: Owner): string => join(folde
  */
 export async function generateOwnerKey(folder: string, owner: Owner): Promise<OwnerKey> {
   const { privateKey } = await GENERATE[owner]();
-  const text = String(privateKey.export({ type: 'pkcs8', format: 'pem' }));
+  const text = privateKey.export({ type: 'pkcs8', format: 'pem' });
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   await writeKeyText(ownerKeyPath(folder, owner), text, 0o600);
   return savePublicKey(folder, owner, privateKey);
@@ -66,7 +66,7 @@ export async function reuseOwnerKey(folder: string, owner: Owner): Promise<Owner
 
 async function savePublicKey(folder: string, owner: Owner, key: KeyObject): Promise<OwnerKey> {
   const publicKeyPath = join(folder, `${owner}.pub`);
-  const text = String(createPublicKey(key).export({ type: 'spki', format: 'pem' }));
+  const text = createPublicKey(key).export({ type: 'spki', format: 'pem' });
   await writeKeyText(publicKeyPath, text, 0o644);
   return { keyPath: ownerKeyPath(folder, owner), publicKeyPath, publicKey: publicBytesOf(key) };
 }

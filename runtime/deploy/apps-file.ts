@@ -57,7 +57,8 @@ const count = z.int().min(0).max(APP_INSTANCES_MAX);
 const host = z
   .preprocess((text) => parseHostClaim(String(text)), hostClaimSchema)
   .transform(formatHostClaim);
-const value = z.union([z.string(), z.int(), z.boolean()], 'must be quoted').transform(String);
+const UNQUOTED = 'must be quoted';
+const value = z.union([z.string(), z.int(UNQUOTED), z.boolean()], UNQUOTED).transform(String);
 const instances = z
   .union(
     [count, z.strictObject({ min: count, max: count })],

@@ -18,10 +18,10 @@ const isTaken = (error: unknown): boolean => {
  * listeners, so this function forwards errors that no actor owns. If there are no listeners, the
  * process crashes as it normally would.
  */
-function onException(error: Error): void {
+function onException(error: unknown): void {
   if (isTaken(error)) return;
   if (process.listenerCount('uncaughtException') > 0) {
-    process.emit('uncaughtException', error);
+    process.emit('uncaughtException', error as Error);
     return;
   }
   process.setUncaughtExceptionCaptureCallback(null);

@@ -29,9 +29,8 @@ type Collect = (options: { type: 'major'; execution: 'sync'; flavor: 'last-resor
  * fraction of a core that the thread uses for background work when idle.
  */
 export function releaseMemoryWhenIdle(upkeep: () => number = () => 0): Disposable {
-  // Bun and Deno have neither event loop utilization nor Node's compile cache. Early releases of
-  // Node 22 cannot measure a thread's CPU time.
-  if ('bun' in process.versions || 'deno' in process.versions || !('threadCpuUsage' in process))
+  // Bun and Deno have neither event loop utilization nor Node's compile cache.
+  if ('bun' in process.versions || 'deno' in process.versions)
     return { [Symbol.dispose]: () => undefined };
   let retainedBytes = 0;
   let creditMs = CREDIT_MS;

@@ -3,7 +3,7 @@ import { runtimeUnsupported } from '../../supervisor/errors.ts';
 
 export const oldNodeError = (): Error =>
   runtimeUnsupported(
-    `This is Node ${process.versions.node}. mycelium-actors needs Node 22.20 or newer, and mycelium-mesh needs Node 24.19 or newer.`,
+    `This is Node ${process.versions.node}. mycelium-actors and mycelium-mesh need Node 26.5 or newer.`,
   );
 
 if (!('withResolvers' in Promise)) throw oldNodeError();

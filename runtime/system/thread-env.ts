@@ -6,7 +6,7 @@ import modules from 'node:module';
  * costs 30 MiB and 100 ms.
  */
 export function threadEnv(): NodeJS.ProcessEnv {
-  // Deno and Node 20 have no compile cache.
+  // Deno has no compile cache.
   const folder = modules.getCompileCacheDir?.();
   return folder === undefined ? process.env : { ...process.env, NODE_COMPILE_CACHE: folder };
 }

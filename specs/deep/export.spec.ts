@@ -6,7 +6,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { parse, stringify } from 'smol-toml';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
@@ -209,7 +209,7 @@ function isValid(manifest, isImage): boolean {
 }
 
 /** Puts each sample in `mesh.json`, and in a table where it overrides another value or none. */
-function deal(seed: number, isImage: boolean) {
+async function deal(seed: number, isImage: boolean) {
   const samples = Object.entries(MANIFEST).flatMap(([path, values]) =>
     values.flatMap((value, at) => {
       const sample = (one) => patched({ ...COMPANIONS[path] }, nested(path, one));
@@ -228,7 +228,7 @@ function deal(seed: number, isImage: boolean) {
   );
 
   const all = { minLength: usable.length };
-  const [shuffled] = fc.sample(fc.shuffledSubarray(usable, all), { seed, numRuns: 1 });
+  const [shuffled] = await fc.sample(fc.shuffledSubarray(usable, all), { seed, numRuns: 1 });
   const apps = [];
   const manifestOf = ({ json, table }) => patched(json, table);
   for (const { json, table } of shuffled) {
@@ -355,11 +355,11 @@ async function expectRoundTrip(old, tables, commands = []) {
 const SEEDS = Array.from({ length: repetitions(1, 10) }, (_, at) => RUN_SEED + at);
 
 describe('mesh export', () => {
-  it('is tested with every field of the manifest, the project file and the plan', () => {
+  it('is tested with every field of the manifest, the project file and the plan', async () => {
     const manifest = leavesOf(z.toJSONSchema(sourceSchema, { io: 'input' }));
-    const dealt = [false, true]
-      .flatMap((isImage) => deal(1, isImage))
-      .flatMap(({ paths }) => paths);
+    const dealt = [...(await deal(1, false)), ...(await deal(1, true))].flatMap(
+      ({ paths }) => paths,
+    );
     const isDealt = (path) => dealt.some((one) => `${one}.`.startsWith(`${path}.`));
     expect(manifest.filter((path) => !isDealt(path) && !/^(name$|image\.)/.test(path))).toEqual([]);
 
@@ -372,7 +372,7 @@ describe('mesh export', () => {
 
   it.each(SEEDS)('holds or names every field of a manifest, with seed %i', async (seed) => {
     await using old = await startWorld();
-    const tables = deal(seed, false).map(({ json, table }, at) => {
+    const tables = (await deal(seed, false)).map(({ json, table }, at) => {
       put(old.file(`app${at}`), { 'server.js': '', 'mesh.json': JSON.stringify(json) });
       const isJob = patched(json, table).schedule !== undefined;
       const processes = json.processes && { processes: { mail: 0 } };
@@ -396,7 +396,7 @@ describe('mesh export', () => {
     async (seed) => {
       await using old = await startWorld();
       const source = await buildImage(old.file('image'));
-      const dealt = deal(seed, true).map(({ table }, at) => [`app${at}`, table]);
+      const dealt = (await deal(seed, true)).map(({ table }, at) => [`app${at}`, table]);
       const tables = [...dealt, ...Object.entries(IMAGE_TABLES)];
       await expectRoundTrip(
         old,

@@ -11,7 +11,7 @@ describe('random trees', () => {
     const compared = { commands: 0, reports: 0 };
     try {
       await fc.assert(
-        fc.asyncProperty(trees, commands, (tree, list) => expectReference(tree, list, compared)),
+        fc.property(trees, commands, (tree, list) => expectReference(tree, list, compared)),
         { numRuns: RUNS, seed: RUN_SEED },
       );
     } finally {

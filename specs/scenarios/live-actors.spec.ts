@@ -30,7 +30,7 @@ const tutorial = readFileSync(`${ROOT}docs/live-actors.md`, 'utf8');
 const sourceOf = (name) => blocksOf(tutorial).find(({ path }) => path === name).text;
 const PINNED = {
   'xstate hono @hono/node-server zod pg':
-    '--no-audit xstate@5.33.4 hono@5.0.6 @hono/node-server@2.2.0 zod@4.6.7 pg@8.23.1',
+    '--no-audit xstate@5.33.5 hono@5.0.9 @hono/node-server@2.2.0 zod@4.7.4 pg@8.23.1',
   'esbuild react react-dom @xstate/react':
     '--no-audit esbuild@0.28.2 react@19.3.1 react-dom@19.3.1 @xstate/react@6.1.0',
 };

@@ -312,8 +312,8 @@ async function follow({ path, file }: Scratch, tool: string): Promise<void> {
 }
 
 describe('supported platforms', () => {
-  it('Node 26 runs actors, and an app behind the edge', nightly, async () => {
-    using made = await projectWith(`node-linux-${process.arch}@26`);
+  it('the oldest supported Node runs actors, and an app behind the edge', nightly, async () => {
+    using made = await projectWith(`node-linux-${process.arch}@26.5`);
     const program = made.file(`node_modules/node-linux-${process.arch}/bin/node`);
     await runActors(made, program);
     await runSpore(program);
@@ -393,7 +393,7 @@ describe('supported platforms', () => {
   });
 
   it('Next.js serves a route handler', { ...nightly, ...needs('curl') }, async () => {
-    using made = await projectWith('next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1', 'zod@4.6.7');
+    using made = await projectWith('next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1', 'zod@4.7.4');
     await follow(made, 'Next.js');
   });
 

@@ -128,8 +128,8 @@ describe('mycelium-actors', registry, () => {
   beforeAll(install);
 
   it.each([
-    ['Node 24', () => [process.execPath], ['reject', 'throw']],
-    ['Node 22', () => [nodeOf(22)], ['reject', 'throw']],
+    ['the pinned Node', () => [process.execPath], ['reject', 'throw']],
+    ['the oldest Node', () => [nodeOf(26)], ['reject', 'throw']],
     ['Deno', () => ['deno', 'run', '--allow-all'], ['reject']],
   ])('restarts each kind of actor on %s, and resumes in a second run', async (name, how, late) => {
     const [program, ...flags] = how();
@@ -137,29 +137,27 @@ describe('mycelium-actors', registry, () => {
     for (const number of [1, 2]) {
       const { stdout, stderr } = await run(program, [...flags, 'all.js']);
       expect(JSON.parse(stdout)).toEqual({ ...seenInRun(number), late: late.length });
-      expect(stderr.replaceAll(/.*(SQLite is an experimental|--trace-warnings).*\n?/g, '')).toBe(
-        '',
-      );
+      expect(stderr).toBe('');
     }
   });
 
-  it('needs no permission on Deno, and prints no warning on Node 22, without a journal', async () => {
+  it('needs no permission on Deno without a journal', async () => {
     await follow('Deno');
-    expect(await run(nodeOf(22), ['main.js'])).toMatchObject({ stdout: 'active', stderr: '' });
+    expect(await run(nodeOf(26), ['main.js'])).toMatchObject({ stdout: 'active', stderr: '' });
   });
 
   it('declares the oldest Node that is tested', async () => {
-    const { stdout } = await run(nodeOf(22), ['--print', 'process.versions.node']);
+    const { stdout } = await run(nodeOf(26), ['--print', 'process.versions.node']);
     const { engines } = JSON.parse(
       readFileSync(project.file('node_modules/mycelium-actors/package.json'), 'utf8'),
     );
-    expect(`${engines.node.split(' ')[0]}.0`).toBe(`^${stdout}`);
+    expect(engines.node).toBe(`>=${stdout.replace(/\.\d+$/, '')}`);
   });
 
   it.each(['', '/testing'])('names the required version on Node 20: %j', async (entry) => {
     const args = ['--input-type=module', '--eval', `import 'mycelium-actors${entry}'`];
     await expect(run(nodeOf(20), args)).rejects.toThrow(
-      new RegExp(`This is Node 20.*needs Node 22\\.20[^]*${UNSUPPORTED}`),
+      new RegExp(`This is Node 20.*need Node 26\\.5[^]*${UNSUPPORTED}`),
     );
   });
 
@@ -185,7 +183,7 @@ describe('mycelium-actors', registry, () => {
     const jest = ['--experimental-vm-modules', 'node_modules/jest/bin/jest.js', '--no-cache', '-c'];
     for (const [node, config] of [
       [process.execPath, 'jest'],
-      [nodeOf(22), 'older'],
+      [nodeOf(26), 'older'],
     ])
       expect((await run(node, [...jest, `typed/${config}.config.js`])).stderr).toContain(
         '4 passed',
@@ -202,7 +200,7 @@ describe('mycelium-actors', registry, () => {
 
   describe('the command', () => {
     const withNode = (major) => ({ PATH: `${dirname(nodeOf(major))}:${env.PATH}` });
-    const command = (line, major = 22) => run('mycelium-actors', line.split(' '), withNode(major));
+    const command = (line, major = 26) => run('mycelium-actors', line.split(' '), withNode(major));
     const json = async (line) => JSON.parse((await command(`${line} --json`)).stdout);
     const failure = (line, major) => command(line, major).catch((error) => error);
 
@@ -213,18 +211,18 @@ describe('mycelium-actors', registry, () => {
       expect((await run('npx', ['mycelium-actors', '--version'])).stdout).toContain(version);
       expect(await failure('--version', 20)).toMatchObject({
         exitCode: 1,
-        stderr: expect.stringMatching(/^error: .* needs Node 22\.20 or newer, and this is 20/),
+        stderr: expect.stringMatching(/^error: .* needs Node 26\.5 or newer, and this is 20/),
       });
     });
 
-    it('draws, checks and tests a TypeScript machine on Node 22', async () => {
+    it('draws, checks and tests a TypeScript machine', async () => {
       expect((await command('machine graph enum.ts --format svg')).stdout).toContain('<svg');
       await command('machine graph door.ts -o door.json');
       expect((await command('machine check door.json door.ts')).stdout).toContain('can continue');
       expect(await json('machine test door.ts')).toMatchObject({ covered: 1, total: 1 });
     });
 
-    it('serves the inspector until SIGTERM on Node 22', async ({ onTestFinished }) => {
+    it('serves the inspector until SIGTERM', async ({ onTestFinished }) => {
       const serving = command('inspect open door.ts');
       onTestFinished(() => void serving.kill());
       const [url] = await Promise.race([once(serving.stdout, 'data'), serving]);
@@ -234,8 +232,8 @@ describe('mycelium-actors', registry, () => {
       expect((await serving).exitCode).toBe(0);
     });
 
-    it('reads and changes stored actors on Node 22', async () => {
-      await run(nodeOf(22), ['store.js']);
+    it('reads and changes stored actors', async () => {
+      await run(nodeOf(26), ['store.js']);
       const actor = await json('journal show shop.sqlite top/durable');
       expect(actor.snapshot.context).toEqual({ n: 1 });
 

@@ -1,5 +1,5 @@
 /** Seeds the property-based specs, so that a commit always gets the same result. The nightly proof tries a new seed. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 const { MESH_SEED, MESH_SOAK } = process.env;
 

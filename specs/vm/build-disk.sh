@@ -29,10 +29,10 @@ inside apt-get -qq install -y --no-install-recommends \
   linux-image-cloud-amd64 systemd systemd-sysv dbus dbus-user-session libpam-systemd udev kmod apparmor \
   openssh-server sudo curl ca-certificates iproute2 iptables procps dnsmasq-base busybox-static runc skopeo umoci uidmap
 
-# The guest's only package source has bubblewrap and passt, which `mesh setup` installs, and no git.
+# The guest's only package source has libatomic1, bubblewrap and passt, which `mesh setup` installs, and no git.
 rm -rf "$root/srv/apt" "$root/srv/profiles"
 mkdir -p "$root/srv/apt" "$root/srv/profiles"
-inside sh -ec 'cd /srv/apt; apt-get -qq download bubblewrap passt
+inside sh -ec 'cd /srv/apt; apt-get -qq download libatomic1 bubblewrap passt
   for file in *.deb; do
     dpkg-deb -f "$file"
     printf "Filename: ./%s\nSize: %s\nSHA256: %s\n\n" "$file" "$(stat -c %s "$file")" "$(sha256sum < "$file" | cut -c-64)"

@@ -38,7 +38,7 @@ const KNOWN_FIELDS = {
  * The specs run the self-test on this version, so it is skipped at run time. That saves time and
  * keeps call sites monomorphic.
  */
-export const XSTATE_PROVED = '5.33.4';
+export const XSTATE_PROVED = '5.33.5';
 
 let tested: { readonly incompatibility: string | undefined } | undefined;
 

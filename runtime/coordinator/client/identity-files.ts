@@ -174,7 +174,7 @@ export function checkIssued(
 }
 
 export const identityPem = (issued: IssuedIdentity, key: KeyObject): IdentityPem => ({
-  key: key.export({ type: 'pkcs8', format: 'pem' }).toString(),
+  key: key.export({ type: 'pkcs8', format: 'pem' }),
   certificates: pemOf(issued.chain),
   authorities: pemOf([issued.root, issued.meshAuthority, ...(issued.otherRoots ?? [])]),
 });

@@ -46,7 +46,7 @@ function probe({ clock, limits }: EdgeContext, state: TargetState, onProved: () 
   );
   const timer = clock.setTimeout(() => socket.destroy(), limits.connectTimeoutMs);
   socket
-    .on('data', (bytes) => {
+    .on('data', (bytes: Buffer) => {
       if (!responses.read(bytes)) socket.destroy();
     })
     .on('end', () => {

@@ -79,7 +79,7 @@ export function certifiedKey(
   if (names.length === 0) throw refused('it lists no host names');
   const checked = {
     cert: chain.join(''),
-    key: String(privateKey.export({ type: 'pkcs8', format: 'pem' })),
+    key: privateKey.export({ type: 'pkcs8', format: 'pem' }),
   };
   try {
     createSecureContext(checked);

@@ -1,6 +1,6 @@
 /** The clients that follow one actor through this process. They share one subscription. */
 import { hash } from 'node:crypto';
-import type { UnderlyingSource } from 'node:stream/web';
+import type { UnderlyingDefaultSource } from 'node:stream/web';
 import type { AnyMachineSnapshot, Subscription } from 'xstate';
 import type { Tree } from '../../../supervisor/index.ts';
 import type { KeyedActor } from '../../../supervisor/keyed/keyed-actor.ts';
@@ -183,7 +183,7 @@ export class Audience {
 
       signal.addEventListener('abort', () => this.#dismiss(watcher));
       let endPull: (() => void) | undefined;
-      const source: UnderlyingSource<Uint8Array> = {
+      const source: UnderlyingDefaultSource<Uint8Array> = {
         start: (stream) => {
           stream.enqueue(first);
           watcher.stream = stream;

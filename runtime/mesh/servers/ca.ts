@@ -85,7 +85,7 @@ export function createServerAuthority(mesh: string, nowMs: number): Authority {
   );
   return {
     certificate: pem(certificate),
-    key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
+    key: privateKey.export({ type: 'pkcs8', format: 'pem' }),
   };
 }
 

@@ -170,9 +170,7 @@ async function joinThrough(
   const { name } = server;
   const own = givenAddress ?? socket.localAddress?.replace(/^::ffff:/, '') ?? '';
   const key = createServerKey();
-  const publicKey = createPublicKey(createPrivateKey(key))
-    .export({ type: 'spki', format: 'pem' })
-    .toString();
+  const publicKey = createPublicKey(createPrivateKey(key)).export({ type: 'spki', format: 'pem' });
   mkdirSync(dirname(server.secrets), { recursive: true, mode: 0o700 });
   // The mesh probes this port to check that this server is reachable, and other servers may connect
   // too. Destroy those connections: with unread data, `end()` would never close them or the

@@ -68,9 +68,10 @@ export interface GivenStore {
 
 /** Generates a private key, in PEM. */
 export const createServerKey = (): string =>
-  generateKeyPairSync('ec', { namedCurve: 'P-256' })
-    .privateKey.export({ type: 'pkcs8', format: 'pem' })
-    .toString();
+  generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey.export({
+    type: 'pkcs8',
+    format: 'pem',
+  });
 
 /** A server's identity files. Each is written atomically. */
 export class ServerIdentity {

@@ -7,7 +7,7 @@
  */
 import { threadEnv } from '../thread-env.ts';
 import { availableParallelism } from 'node:os';
-import type { MessagePort, Worker } from 'node:worker_threads';
+import type { MessagePort, StructuredSerializeOptions, Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { poolError } from '../../../machines/pool/errors.ts';
@@ -61,6 +61,9 @@ export interface WorkerThreads {
 
 /** A second task waits in a `verify` worker while the first runs, so that it never idles. */
 const VERIFY_TASKS_PER_WORKER = 2;
+
+/** Piscina infers the type of this option from the wrong overload of `postMessage`. */
+const listOf = (transfer: ThreadRequest['transfer']) => [...transfer] as StructuredSerializeOptions;
 
 /**
  * The young generation only holds one task's short-lived objects, so the default of 32 MiB per
@@ -150,7 +153,7 @@ class ThreadLane {
     this.#given++;
     try {
       const reply = await (signal === undefined
-        ? this.#piscina.run(request, { transferList: [...transfer] })
+        ? this.#piscina.run(request, { transferList: listOf(transfer) })
         : this.#runCancellable(request, transfer, signal));
       if (reply.ok) return reply.value;
       throw CodedError.fromJSON(reply.error);
@@ -177,7 +180,7 @@ class ThreadLane {
     try {
       return await this.#piscina.run(
         { ...request, terminationCell: guard.cell },
-        { transferList: [...transfer], signal: signal.aborted ? signal : termination.signal },
+        { transferList: listOf(transfer), signal: signal.aborted ? signal : termination.signal },
       );
     } finally {
       signal.removeEventListener('abort', cancel);

@@ -1,6 +1,6 @@
 /** The Coordinator that set a manifest restarts before a peer has its new mesh key. */
 import { X509Certificate } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { coordinatorError } from '../../../machines/coordinator/errors.ts';
 import {
@@ -112,25 +112,22 @@ describe('a stale Coordinator', () => {
       at: fc.nat(2),
       ms: fc.constantFrom(0, 300, 1_900, 2_300),
     });
-    const property = fc.asyncProperty(
-      fc.array(step, { minLength: 3, maxLength: 8 }),
-      async (steps) => {
-        await using world = await readyWorld(3);
-        for (const { kind, at, ms } of steps) {
-          const member = world.members[at];
-          const mayRestart = world.members.some((one) => one !== member && stateOf(one) !== null);
-          const mayChange = member.status === 'ready' && !member.ports.cell.view().isSuperseded;
-          if (kind === 'change' && mayChange) await change(world, member);
-          if (kind === 'changeAndRestart' && mayChange && mayRestart)
-            await changeAndRestart(world, member);
-          if (kind === 'restart' && mayRestart) await world.restart(member);
-          await world.advance(ms);
-        }
-        await world.advance(30_000);
-        expect(world.statuses()).toEqual(['ready', 'ready', 'ready']);
-        expect(distinct(world, (one) => stateOf(one).record.transition)).toBe(1);
-      },
-    );
+    const property = fc.property(fc.array(step, { minLength: 3, maxLength: 8 }), async (steps) => {
+      await using world = await readyWorld(3);
+      for (const { kind, at, ms } of steps) {
+        const member = world.members[at];
+        const mayRestart = world.members.some((one) => one !== member && stateOf(one) !== null);
+        const mayChange = member.status === 'ready' && !member.ports.cell.view().isSuperseded;
+        if (kind === 'change' && mayChange) await change(world, member);
+        if (kind === 'changeAndRestart' && mayChange && mayRestart)
+          await changeAndRestart(world, member);
+        if (kind === 'restart' && mayRestart) await world.restart(member);
+        await world.advance(ms);
+      }
+      await world.advance(30_000);
+      expect(world.statuses()).toEqual(['ready', 'ready', 'ready']);
+      expect(distinct(world, (one) => stateOf(one).record.transition)).toBe(1);
+    });
     await fc.assert(property, { numRuns: 15 });
   });
 });

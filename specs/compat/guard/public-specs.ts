@@ -75,11 +75,14 @@ class Reducer {
   /** The source file of the entry point that exports each public name. */
   readonly #exports: Map<string, string>;
   readonly #linked: Set<string>;
+  readonly #hasFastCheck4: boolean;
 
   constructor(folder: string, exports: Map<string, string>, linked: Set<string>) {
     this.#folder = folder;
     this.#exports = exports;
     this.#linked = linked;
+    const { devDependencies } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
+    this.#hasFastCheck4 = devDependencies['fast-check'].startsWith('4.');
   }
 
   /** Rewrites a file below specs/, and the files that it loads. */
@@ -103,6 +106,8 @@ class Reducer {
   #connect({ path, module, edits }, node): void {
     const specifier = node.source.value;
     const target = join(dirname(path), specifier);
+    // Specs for fast-check 4 do not await `fc.assert`, so with a later version their properties could not fail.
+    if (specifier === 'fast-check' && this.#hasFastCheck4) edits.set(node.source, "'fast-check-4'");
     if (specifier === BROWSER) for (const name of variablesIn(node)) module.internal.add(name);
     module.isWhole &&= specifier !== BROWSER;
     if (specifier.startsWith('mycelium-') || this.#linked.has(target)) module.usesProduct = true;

@@ -1,6 +1,10 @@
 /** Runs before each spec file of an earlier release. */
+import * as fc from 'fast-check-4';
 import { beforeEach, chai, inject } from 'vitest';
+import { RUN_SEED } from '../../support/run-seed.ts';
 import { withoutAddedFields } from './added-fields.ts';
+
+fc.configureGlobal({ seed: RUN_SEED });
 
 beforeEach(({ task, skip }) => {
   if (inject('leftOut')[task.file.name].includes(task.fullTestName)) skip();

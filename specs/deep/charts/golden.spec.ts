@@ -1,5 +1,5 @@
 /** The pictures of every machine, and of random ones. After you change a machine, run `npx vitest run golden --update`. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { MACHINES } from '../../../runtime/built-in-machines/catalog.ts';
 import { detailedChartOf } from '../../../runtime/library/charts/action-text.ts';
@@ -40,8 +40,8 @@ describe.each(Object.entries(MACHINES))('the chart of %s', (name, { load }) => {
 });
 
 describe('layoutIn', () => {
-  it('draws random nested machines with every transition and without overlaps', () => {
-    const property = fc.property(fc.infiniteStream(fc.nat()), (numbers) => {
+  it('draws random nested machines with every transition and without overlaps', async () => {
+    const property = fc.property(fc.iterator(fc.nat(), { minLength: Infinity }), (numbers) => {
       const root = randomChart((sides) => numbers.next().value % sides);
       const release = {
         clock: undefined,
@@ -52,6 +52,6 @@ describe('layoutIn', () => {
       const chart = detailedChartOf(machineOf(root, release));
       expect(faultsIn(chart, layoutIn(chart, { width: 940, height: 465 }).layout())).toEqual([]);
     });
-    fc.assert(property, { numRuns: 25, endOnFailure: true });
+    await fc.assert(property, { numRuns: 25, endOnFailure: true });
   });
 });

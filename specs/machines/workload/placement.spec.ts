@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   place,
@@ -214,12 +214,12 @@ const roomOf = (one: PlacementAgent, { nutrients }: PlacementInput['plan']): num
 };
 
 describe('place, for any input', () => {
-  const assertProperty = (check: (given: PlacementInput) => void) => {
-    fc.assert(fc.property(anyInput, check), { numRuns: 1_000 });
+  const assertProperty = async (check: (given: PlacementInput) => void) => {
+    await fc.assert(fc.property(anyInput, check), { numRuns: 1_000 });
   };
 
-  it('stays within max, the budget and the capacity of each agent', () => {
-    assertProperty((given) => {
+  it('stays within max, the budget and the capacity of each agent', async () => {
+    await assertProperty((given) => {
       const { plan, agents } = given;
       const { slots } = place(given);
       const limits = given.budget ?? budget({});
@@ -238,8 +238,8 @@ describe('place, for any input', () => {
     });
   });
 
-  it('reaches min or reports the limiting factor, and reaches the desired count if possible', () => {
-    assertProperty((given) => {
+  it('reaches min or reports the limiting factor, and reaches the desired count if possible', async () => {
+    await assertProperty((given) => {
       const { verdict, slots, wanted, limit } = place(given);
       expect(verdict).toBe(slots.length < given.plan.min ? 'short' : 'placed');
       expect(wanted).toBe(Math.min(given.plan.max, Math.max(given.plan.min, given.agents.length)));
@@ -248,8 +248,8 @@ describe('place, for any input', () => {
     });
   });
 
-  it('moves no slot unnecessarily', () => {
-    assertProperty((given) => {
+  it('moves no slot unnecessarily', async () => {
+    await assertProperty((given) => {
       const { slots } = place(given);
       const before = byAgent(given.current);
       const keepable = given.agents
@@ -261,15 +261,15 @@ describe('place, for any input', () => {
     });
   });
 
-  it('numbers the slots of an agent consecutively from 0', () => {
-    assertProperty((given) => {
+  it('numbers the slots of an agent consecutively from 0', async () => {
+    await assertProperty((given) => {
       for (const ordinals of Object.values(byAgent(place(given).slots)))
         expect(ordinals).toEqual(ordinals.map((_, index) => index));
     });
   });
 
-  it('spreads a first placement as evenly as capacity allows', () => {
-    assertProperty((given) => {
+  it('spreads a first placement as evenly as capacity allows', async () => {
+    await assertProperty((given) => {
       const counts = byAgent(place({ ...given, current: [] }).slots);
       const own = given.agents.map((one) => ({
         count: counts[one.node]?.length ?? 0,
@@ -280,16 +280,16 @@ describe('place, for any input', () => {
     });
   });
 
-  it('is deterministic, and independent of the order of its input', () => {
-    assertProperty((given) => {
+  it('is deterministic, and independent of the order of its input', async () => {
+    await assertProperty((given) => {
       const turned = { ...given, agents: given.agents.toReversed(), current: [...given.current] };
       turned.current.reverse();
       expect(byAgent(place(turned).slots)).toEqual(byAgent(place(given).slots));
     });
   });
 
-  it('is idempotent', () => {
-    assertProperty((given) => {
+  it('is idempotent', async () => {
+    await assertProperty((given) => {
       const { slots } = place(given);
       expect(place({ ...given, current: slots }).slots).toEqual(slots);
     });
@@ -302,8 +302,8 @@ describe('place, when one server has three agents', () => {
   );
   const serversOf = (slots: readonly Slot[]) => slots.map(({ node: agent }) => agent.split('-')[0]);
 
-  it('puts no two instances on one server while another server has none', () => {
-    fc.assert(
+  it('puts no two instances on one server while another server has none', async () => {
+    await fc.assert(
       fc.property(fc.string(), fc.integer({ min: 2, max: 3 }), (app, count) => {
         const { slots } = place(withPlan({ app, min: count, max: count }, { agents }));
         expect(new Set(serversOf(slots)).size).toBe(count);

@@ -74,9 +74,9 @@ describe('parseStrictJson', () => {
     });
   });
 
-  it('returns the same value as JSON.parse for any input that it accepts', () => {
+  it('returns the same value as JSON.parse for any input that it accepts', async () => {
     const json = fc.oneof(fc.json(), fc.string(), fc.json().map(spoil));
-    fc.assert(
+    await fc.assert(
       fc.property(json, (text) => {
         const error = thrownBy(() => {
           expect(parseStrictJson(text)).toEqual(JSON.parse(text));

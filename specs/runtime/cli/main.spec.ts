@@ -19,7 +19,7 @@ const runAs = (version: string) => {
   return execa(process.execPath, args, { reject: false });
 };
 
-it.each(['18.0.0', '24.18.9'])(
+it.each(['18.0.0', '26.4.9'])(
   '`mesh` names the required Node version when it is run with Node %s',
   async (version) => {
     const { exitCode, stdout, stderr } = await runAs(version);
@@ -29,7 +29,7 @@ it.each(['18.0.0', '24.18.9'])(
   },
 );
 
-it.each([`${needed}.0`, '25.0.0'])('`mesh` runs with Node %s', async (version) => {
+it.each([`${needed}.0`, '27.0.0'])('`mesh` runs with Node %s', async (version) => {
   expect(await runAs(version)).toMatchObject({ exitCode: 0, stderr: '' });
 });
 

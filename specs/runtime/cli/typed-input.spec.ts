@@ -1,6 +1,6 @@
 /** A command uses what the user typed, or refuses it and names the value. */
 import { readFileSync, writeFileSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { beforeAll, describe, expect, it, vi } from 'vitest';
 import { assign, createMachine } from 'xstate';
 import { typedJson } from '../../../machines/kernel/json.ts';
@@ -180,7 +180,7 @@ describe.each([
 });
 
 describe('the checks of a repair', () => {
-  it('accept whatever an actor can store', () => {
+  it('accept whatever an actor can store', async () => {
     const stored = fc.anything({
       key: fc.oneof(fc.string(), fc.constantFrom('$type', 'value')),
       values: [
@@ -197,7 +197,7 @@ describe('the checks of a repair', () => {
     });
     const isAccepted = (context) =>
       ambiguityIn(typedJson(plainJson(toPlainJson('a', { context }))), null) === undefined;
-    fc.assert(fc.property(stored, isAccepted), { seed: RUN_SEED, numRuns: 300 });
+    await fc.assert(fc.property(stored, isAccepted), { seed: RUN_SEED, numRuns: 300 });
   });
 
   it('accept a string that fills a record with escapes', () => {

@@ -1,6 +1,6 @@
 import { createHash, createPrivateKey, createPublicKey, hkdfSync, randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Secret } from '../../../actors/coordinator/secret.ts';
 import { concatBytes } from '../../../machines/coordinator/transition.ts';
@@ -64,12 +64,12 @@ describe('deterministicKey', () => {
 });
 
 describe('seedLabel', () => {
-  it('differs for every purpose and id', { tags: ['slow'] }, () => {
+  it('differs for every purpose and id', { tags: ['slow'] }, async () => {
     const one = fc.tuple(
       fc.constantFrom(...SEED_PURPOSES),
       fc.string({ unit: 'binary', maxLength: 20 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(one, one, (a, b) => {
         const isSame = a[0] === b[0] && Buffer.from(a[1]).equals(Buffer.from(b[1]));
         expect(seedLabel(...a).equals(seedLabel(...b))).toBe(isSame);

@@ -27,8 +27,8 @@ const message = fc.uint8Array({ maxLength: 300 });
 const scalar = fc.bigInt({ min: 1n, max: GROUP_ORDER - 1n });
 
 describe('verifyEd25519, one engine against the other', () => {
-  it('agrees on valid signatures, which tweetnacl accepts too', { tags: ['slow'] }, () => {
-    fc.assert(
+  it('agrees on valid signatures, which tweetnacl accepts too', { tags: ['slow'] }, async () => {
+    await fc.assert(
       fc.property(seed, message, (seed, message) => {
         const { publicKey, secretKey } = nacl.sign.keyPair.fromSeed(seed);
         const signature = nacl.sign.detached(message, secretKey);
@@ -42,14 +42,14 @@ describe('verifyEd25519, one engine against the other', () => {
   it(
     'agrees when bits of the key, the message or the signature are changed',
     { tags: ['slow'] },
-    () => {
+    async () => {
       const signers = Array.from({ length: 8 }, () => nacl.sign.keyPair());
       const signed = signers.map(({ publicKey, secretKey }, index) => {
         const message = Buffer.alloc(40, index);
         return Buffer.concat([publicKey, message, nacl.sign.detached(message, secretKey)]);
       });
       const flips = fc.array(fc.nat(), { minLength: 1, maxLength: 4 });
-      fc.assert(
+      await fc.assert(
         fc.property(fc.constantFrom(...signed), flips, (all, flips) => {
           const changed = Buffer.from(all);
           for (const flip of flips) {
@@ -68,9 +68,9 @@ describe('verifyEd25519, one engine against the other', () => {
     },
   );
 
-  it('agrees on arbitrary bytes of any length', () => {
+  it('agrees on arbitrary bytes of any length', async () => {
     const any = fc.oneof(bytes(32), bytes(64), fc.uint8Array({ maxLength: 80 }));
-    fc.assert(
+    await fc.assert(
       fc.property(any, message, any, (key, message, signature) => {
         verdict(key, message, signature);
       }),
@@ -94,11 +94,11 @@ describe('verifyEd25519, one engine against the other', () => {
   it(
     'agrees on keys and nonces of mixed order, where a cofactor would make a difference',
     { tags: ['slow'] },
-    () => {
+    async () => {
       const torsion = fc.nat({ max: 7 });
       let accepted = 0;
       let rejected = 0;
-      fc.assert(
+      await fc.assert(
         fc.property(scalar, scalar, torsion, torsion, message, (secret, nonce, a, r, message) => {
           const made = signMixedOrder({ secret, nonce, keyTorsion: a, nonceTorsion: r, message });
           if (verdict(made.publicKey, message, made.signature)) accepted++;

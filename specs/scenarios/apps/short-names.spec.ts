@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { execa } from 'execa';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { applyProject } from '../../../runtime/index.ts';
 import { connectControl } from '../../../runtime/mesh/control/client.ts';
@@ -63,10 +63,10 @@ const pick = (values, count) =>
   fc.sample(fc.constantFrom(...values), { seed: RUN_SEED, numRuns: count });
 
 /** Every place and every command occurs. The nightly proof tries each pair with and without `--host`. */
-function cases() {
+async function cases() {
   const pairs = PLACES.length * COMMANDS.length;
   const count = repetitions(PLACES.length, 2 * pairs);
-  const names = pick(['api', 'api', 'db'], count);
+  const names = await pick(['api', 'api', 'db'], count);
   const generated = names.map((name, at) => ({
     place: PLACES[at % PLACES.length],
     command: COMMANDS[(at + RUN_SEED + Math.floor(at / pairs)) % COMMANDS.length],
@@ -117,7 +117,7 @@ it('changes the app that a short name means here, or nothing', needsSshd, async 
     return { exitCode, stdout, stderr, affected: owner ? [...changed, owner] : changed };
   }
 
-  for (const { place, command, name, isRemote, isJson } of cases()) {
+  for (const { place, command, name, isRemote, isJson } of await cases()) {
     const target = isRemote ? '--host server' : `--home ${server.home}`;
     const line = `mesh ${target} ${command.replace('NAME', name)}${isJson ? ' --json' : ''}`;
     const { exitCode, stdout, stderr, affected } = await run(line, place);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   assign,
   createActor,
@@ -265,7 +265,7 @@ describe('planned', () => {
     expect(found.hasStartPlan).toBe(true);
   });
 
-  it('behaves like XState for random machines', { tags: ['slow'] }, () => {
+  it('behaves like XState for random machines', { tags: ['slow'] }, async () => {
     let macrosteps = 0;
     let fallbacks = 0;
     let starts = 0;
@@ -284,7 +284,7 @@ describe('planned', () => {
       starts++;
       plannedStarts += Number(found.hasStartPlan);
     });
-    fc.assert(isTheSame, { numRuns: 150 });
+    await fc.assert(isTheSame, { numRuns: 150 });
     // Otherwise the test would compare XState with itself.
     expect(fallbacks / macrosteps).toBeLessThan(0.01);
     expect(plannedStarts / starts).toBeGreaterThan(0.9);

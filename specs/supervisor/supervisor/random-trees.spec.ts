@@ -23,7 +23,7 @@ describe('a random tree', () => {
   it('matches the behaviour and reports of the reference model after every command', async () => {
     const compared = { commands: 0, reports: 0 };
     await fc.assert(
-      fc.asyncProperty(trees, commands, (tree, list) => expectReference(tree, list, compared)),
+      fc.property(trees, commands, (tree, list) => expectReference(tree, list, compared)),
       // `specs/deep` does thousands.
       { numRuns: 50 },
     );
@@ -31,7 +31,7 @@ describe('a random tree', () => {
 
   it('keeps exact counts and loses no child under many concurrent operations', async () => {
     await fc.assert(
-      fc.asyncProperty(trees, commands, async (tree, list) => {
+      fc.property(trees, commands, async (tree, list) => {
         const living = { count: 0 };
         const counted = withCensus(tree(new Map()), living);
         await using world = await SupervisedWorld.up(counted.children ?? [], counted);

@@ -42,7 +42,7 @@ export function createMeshAuthority(options: { readonly leafLifetimeMs?: number 
         secret: undefined,
       };
       const pem: IdentityPem = {
-        key: key.export({ type: 'pkcs8', format: 'pem' }).toString(),
+        key: key.export({ type: 'pkcs8', format: 'pem' }),
         certificates: pemOf(...issued.chain),
         authorities: pemOf(issued.root, issued.meshAuthority),
       };

@@ -60,7 +60,7 @@ export async function buildProgram(folder: string, name: string): Promise<string
     // Machines need no more of the package than this.
     resolve: { alias: { 'mycelium-actors': pathOf('../../../supervisor/reply.ts') } },
     ssr: { noExternal: true },
-    build: { ssr: pathOf(name), outDir: folder, target: 'node24', rolldownOptions: { output } },
+    build: { ssr: pathOf(name), outDir: folder, target: 'node26', rolldownOptions: { output } },
   });
   return join(folder, 'program.mjs');
 }

@@ -69,6 +69,8 @@ const PACKAGES = [
   'procps',
   'ca-certificates',
   'nginx-light',
+  // The systems cannot reach a package source. The VM test covers a server without it.
+  'libatomic1',
 ];
 
 /** Waits until no other spec is building an image. The lock lasts as long as the file is open. */

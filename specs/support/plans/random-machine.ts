@@ -1,5 +1,5 @@
 /** Random machines with all that XState's charts have; each ends every loop when its fuel is out. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   and,
   assign,

@@ -43,7 +43,7 @@ export interface Finding {
 }
 
 /** Older minor versions accept small-order Ed25519 keys. */
-const NODE_RANGE = '>=24.19';
+const NODE_RANGE = '>=26.5';
 /** cpu, memory and pids. */
 const CONTROLLERS_ALL = 3;
 /** A name that always exists (RFC 2606). */

@@ -30,6 +30,7 @@ say machine "$(uname -m)"
 say name "$( (. /etc/os-release && echo "$PRETTY_NAME") 2>/dev/null)"
 say glibc "$(getconf GNU_LIBC_VERSION 2>/dev/null)"
 say musl "$(ls /lib/ld-musl-* 2>/dev/null | head -n 1)"
+say libatomic "$(ldconfig -p 2>/dev/null | grep -F libatomic.so.1 | head -n 1)"
 say time "$(date +%s)"
 say user "\${SUDO_USER:-$(id -un)}"
 say uid "$(id -u)"
@@ -83,6 +84,8 @@ export interface ServerFacts {
   readonly name: string;
   /** The glibc version, or null for another libc. */
   readonly glibc: string | null;
+  /** Node needs this library, which minimal systems lack. */
+  readonly hasLibatomic: boolean;
   /** How many seconds the server's clock is ahead of the local clock. */
   readonly clockSkewS: number;
   /** The SSH login user. */
@@ -156,8 +159,8 @@ export function parseFacts(text: string, host: string, nowS: number): ServerFact
   const programs = first('programs').split(' ');
   const guess = programs.find((name) => WEB_SERVERS.test(name)) ?? '?';
   const owners = PORTS.flatMap((port): [number, string][] => {
-    // Node names its main thread MainThread.
-    const owner = first(`port${port}`).replace('MainThread', 'node');
+    // Node names its main thread node-MainThread, or up to version 24 MainThread.
+    const owner = first(`port${port}`).replace(/^(node-)?MainThread$/, 'node');
     return owner === '' ? [] : [[port, owner === '?' ? guess : owner]];
   });
   const [command, link] = [first('command'), first('commandLink')];
@@ -167,6 +170,7 @@ export function parseFacts(text: string, host: string, nowS: number): ServerFact
     architecture: first('machine'),
     name: first('name') || first('system'),
     glibc: first('musl') === '' ? (/^glibc ([\d.]+)/.exec(first('glibc'))?.[1] ?? null) : null,
+    hasLibatomic: first('libatomic') !== '',
     clockSkewS: Number(first('time')) - nowS,
     user: first('user'),
     root: isRoot ? (first('user') === 'root' ? 'is' : 'sudo') : bySudo,

@@ -7,7 +7,7 @@ import { byteCount, quoted } from '../../../library/commands/output/format.ts';
 import type { Platform } from '../../release/archive.ts';
 import { COMMAND, RELEASES, type ServerFacts } from './facts.ts';
 import { changedSettings, parseSettings, type Wanted } from './settings.ts';
-import { isFromDistribution, npmScript, packagesScript, type Tool } from './tools.ts';
+import { LIBATOMIC, isFromDistribution, npmScript, packagesScript, type Tool } from './tools.ts';
 
 /** The glibc version that the bundled Node requires. */
 const GLIBC_MIN = '2.28';
@@ -96,6 +96,7 @@ export function planSetup(facts: ServerFacts, options: SetupOptions): SetupPlan 
   const tools = chosen.filter(canInstall);
 
   const changes: (readonly [string, string])[] = [];
+  if (!facts.hasLibatomic) changes.push([LIBATOMIC, 'is installed; Node needs it']);
   for (const { name, purpose } of tools) changes.push([name, `is installed; it ${purpose}`]);
   if (!isInstalled) {
     const size = isSent ? 'with a bundled Node' : 'already on the server';
@@ -176,6 +177,11 @@ function checkSystem(facts: ServerFacts, { host, hasService }: SetupOptions): vo
     throw setupError(
       `${host} runs ${name} with ${glibc === null ? 'a C library other than glibc, such as musl' : `glibc ${glibc}`}, but Node needs glibc ${GLIBC_MIN} or newer.`,
       'Choose a server with Debian 10, Ubuntu 20.04, RHEL 8 or newer.',
+    );
+  if (!facts.hasLibatomic && facts.packageManager === null)
+    throw setupError(
+      `${host} is missing the library libatomic, which Node needs.`,
+      "Install it with the server's package manager.",
     );
   if (!hasTar) throw setupError(`${host} is missing tar or gzip.`, 'Install both on the server.');
   if (!hasSystemd && hasService)
@@ -339,7 +345,8 @@ export function applyScript(
 ): string {
   const { user, packageManager } = facts;
   const echo = (text: string): string => (isQuiet ? ':' : `echo ${quoted(text)} >&2`);
-  const packages = plan.tools.filter(isFromDistribution);
+  const tools = plan.tools.filter(isFromDistribution).map(({ name }) => name);
+  const packages = facts.hasLibatomic ? tools : [LIBATOMIC, ...tools];
   const release = sent?.release ?? plan.switchTo;
   const steps = [
     // Take a lock, because the script of an interrupted setup may still be running.
@@ -349,7 +356,7 @@ export function applyScript(
   ];
   if (packageManager !== null && packages.length > 0)
     steps.push(
-      echo(`Installing ${packages.map(({ name }) => name).join(', ')} with ${packageManager}.`),
+      echo(`Installing ${packages.join(', ')} with ${packageManager}.`),
       packagesScript(packageManager, packages),
     );
   if (npm !== null) steps.push(echo('Installing npm.'), npmScript(npm));

@@ -73,6 +73,13 @@ elif found=$(timeout ${LISTS_TIMEOUT_S} dnf -q repoquery --qf '%{name}\\n' $want
   for one in $wanted; do echo "$found iproute2" | grep -qw $one || say unavailable $one; done
 fi < /dev/null`;
 
+/** The apt package with a library that Node needs. */
+export const LIBATOMIC = 'libatomic1';
+const DNF_NAMES: Readonly<Record<string, string>> = {
+  iproute2: 'iproute',
+  [LIBATOMIC]: 'libatomic',
+};
+
 /** A new server often runs unattended upgrades, which hold the lock of dpkg for minutes. */
 const APT = 'DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300';
 
@@ -80,9 +87,10 @@ const APT = 'DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=3
  * Returns the shell code that installs packages of the distribution. It never fails, because a
  * package that the distribution lacks must not keep setup from installing the rest.
  */
-export function packagesScript(manager: PackageManager, tools: readonly Tool[]): string {
-  const all = tools.map(({ name }) => name).join(' ');
-  const names = manager === 'dnf' ? all.replace('iproute2', 'iproute') : all;
+export function packagesScript(manager: PackageManager, packages: readonly string[]): string {
+  const names = packages
+    .map((name) => (manager === 'dnf' ? (DNF_NAMES[name] ?? name) : name))
+    .join(' ');
   const install =
     manager === 'dnf' ? 'dnf install -q -y' : `${APT} install -y --no-install-recommends`;
   return `{

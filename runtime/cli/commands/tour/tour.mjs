@@ -1,5 +1,5 @@
 // The Mycelium Mesh tour: deployments, the Coordinator, gossip and generated tests, in one script.
-// Run it with `node tour.mjs`, or unattended with `node tour.mjs --check`. It needs Node 24.
+// Run it with `node tour.mjs`, or unattended with `node tour.mjs --check`. It needs Node 26.
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';

@@ -10,11 +10,9 @@ import type { Message } from '@bufbuild/protobuf';
 /**
  * Describes the file error-detail.proto.
  */
-export const file_error_detail: GenFile =
-  /*@__PURE__*/
-  fileDesc(
-    'ChJlcnJvci1kZXRhaWwucHJvdG8SB21lc2hhcGkibAoLRXJyb3JEZXRhaWwSDAoEY29kZRgBIAEoCRIMCgRoaW50GAIgASgJEhEKCXJldHJ5YWJsZRgDIAEoCBIbCg5yZXRyeV9hZnRlcl9tcxgEIAEoDUgAiAEBQhEKD19yZXRyeV9hZnRlcl9tc2IGcHJvdG8z',
-  );
+export const file_error_detail: GenFile = /*@__PURE__*/ fileDesc(
+  'ChJlcnJvci1kZXRhaWwucHJvdG8SB21lc2hhcGkibAoLRXJyb3JEZXRhaWwSDAoEY29kZRgBIAEoCRIMCgRoaW50GAIgASgJEhEKCXJldHJ5YWJsZRgDIAEoCBIbCg5yZXRyeV9hZnRlcl9tcxgEIAEoDUgAiAEBQhEKD19yZXRyeV9hZnRlcl9tc2IGcHJvdG8z',
+);
 
 /**
  * @generated from message meshapi.ErrorDetail
@@ -53,6 +51,7 @@ export type ErrorDetail = Message<'meshapi.ErrorDetail'> & {
  * Describes the message meshapi.ErrorDetail.
  * Use `create(ErrorDetailSchema)` to create a new message.
  */
-export const ErrorDetailSchema: GenMessage<ErrorDetail> =
-  /*@__PURE__*/
-  messageDesc(file_error_detail, 0);
+export const ErrorDetailSchema: GenMessage<ErrorDetail> = /*@__PURE__*/ messageDesc(
+  file_error_detail,
+  0,
+);

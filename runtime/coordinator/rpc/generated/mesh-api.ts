@@ -11,11 +11,9 @@ import type { Message } from '@bufbuild/protobuf';
 /**
  * Describes the file mesh-api.proto.
  */
-export const file_mesh_api: GenFile =
-  /*@__PURE__*/
-  fileDesc(
-    'Cg5tZXNoLWFwaS5wcm90bxIHbWVzaGFwaSIUChJOZXdNZXNoQ2VydFJlcXVlc3QipAEKE05ld01lc2hDZXJ0UmVzcG9uc2USFAoMbWVzaF9jYV9jZXJ0GAEgASgMEhIKCmNlcnRfY2hhaW4YAiADKAwSFAoMcm9vdF9jYV9jZXJ0GAMgASgMEhwKD3dvcmtsb2FkX3NlY3JldBgEIAEoDEgAiAEBEhsKE290aGVyX3Jvb3RfY2FfY2VydHMYBSADKAxCEgoQX3dvcmtsb2FkX3NlY3JldCIQCg5SZWNvdmVyUmVxdWVzdCJvCg9SZWNvdmVyUmVzcG9uc2USDAoEc2VlZBgBIAEoDBIMCgRzYWx0GAIgASgMEhMKC21lc2hfY2Ffa2V5GAMgASgMEhcKD3RyYW5zaXRpb25faGFzaBgEIAEoDBISCgpnZW5lcmF0aW9uGAUgASgEMpEBCgdNZXNoQVBJEkgKC05ld01lc2hDZXJ0EhsubWVzaGFwaS5OZXdNZXNoQ2VydFJlcXVlc3QaHC5tZXNoYXBpLk5ld01lc2hDZXJ0UmVzcG9uc2USPAoHUmVjb3ZlchIXLm1lc2hhcGkuUmVjb3ZlclJlcXVlc3QaGC5tZXNoYXBpLlJlY292ZXJSZXNwb25zZWIGcHJvdG8z',
-  );
+export const file_mesh_api: GenFile = /*@__PURE__*/ fileDesc(
+  'Cg5tZXNoLWFwaS5wcm90bxIHbWVzaGFwaSIUChJOZXdNZXNoQ2VydFJlcXVlc3QipAEKE05ld01lc2hDZXJ0UmVzcG9uc2USFAoMbWVzaF9jYV9jZXJ0GAEgASgMEhIKCmNlcnRfY2hhaW4YAiADKAwSFAoMcm9vdF9jYV9jZXJ0GAMgASgMEhwKD3dvcmtsb2FkX3NlY3JldBgEIAEoDEgAiAEBEhsKE290aGVyX3Jvb3RfY2FfY2VydHMYBSADKAxCEgoQX3dvcmtsb2FkX3NlY3JldCIQCg5SZWNvdmVyUmVxdWVzdCJvCg9SZWNvdmVyUmVzcG9uc2USDAoEc2VlZBgBIAEoDBIMCgRzYWx0GAIgASgMEhMKC21lc2hfY2Ffa2V5GAMgASgMEhcKD3RyYW5zaXRpb25faGFzaBgEIAEoDBISCgpnZW5lcmF0aW9uGAUgASgEMpEBCgdNZXNoQVBJEkgKC05ld01lc2hDZXJ0EhsubWVzaGFwaS5OZXdNZXNoQ2VydFJlcXVlc3QaHC5tZXNoYXBpLk5ld01lc2hDZXJ0UmVzcG9uc2USPAoHUmVjb3ZlchIXLm1lc2hhcGkuUmVjb3ZlclJlcXVlc3QaGC5tZXNoYXBpLlJlY292ZXJSZXNwb25zZWIGcHJvdG8z',
+);
 
 /**
  * @generated from message meshapi.NewMeshCertRequest
@@ -26,9 +24,10 @@ export type NewMeshCertRequest = Message<'meshapi.NewMeshCertRequest'> & {};
  * Describes the message meshapi.NewMeshCertRequest.
  * Use `create(NewMeshCertRequestSchema)` to create a new message.
  */
-export const NewMeshCertRequestSchema: GenMessage<NewMeshCertRequest> =
-  /*@__PURE__*/
-  messageDesc(file_mesh_api, 0);
+export const NewMeshCertRequestSchema: GenMessage<NewMeshCertRequest> = /*@__PURE__*/ messageDesc(
+  file_mesh_api,
+  0,
+);
 
 /**
  * Certificates are DER.
@@ -74,9 +73,10 @@ export type NewMeshCertResponse = Message<'meshapi.NewMeshCertResponse'> & {
  * Describes the message meshapi.NewMeshCertResponse.
  * Use `create(NewMeshCertResponseSchema)` to create a new message.
  */
-export const NewMeshCertResponseSchema: GenMessage<NewMeshCertResponse> =
-  /*@__PURE__*/
-  messageDesc(file_mesh_api, 1);
+export const NewMeshCertResponseSchema: GenMessage<NewMeshCertResponse> = /*@__PURE__*/ messageDesc(
+  file_mesh_api,
+  1,
+);
 
 /**
  * @generated from message meshapi.RecoverRequest
@@ -87,9 +87,10 @@ export type RecoverRequest = Message<'meshapi.RecoverRequest'> & {};
  * Describes the message meshapi.RecoverRequest.
  * Use `create(RecoverRequestSchema)` to create a new message.
  */
-export const RecoverRequestSchema: GenMessage<RecoverRequest> =
-  /*@__PURE__*/
-  messageDesc(file_mesh_api, 2);
+export const RecoverRequestSchema: GenMessage<RecoverRequest> = /*@__PURE__*/ messageDesc(
+  file_mesh_api,
+  2,
+);
 
 /**
  * @generated from message meshapi.RecoverResponse
@@ -133,9 +134,10 @@ export type RecoverResponse = Message<'meshapi.RecoverResponse'> & {
  * Describes the message meshapi.RecoverResponse.
  * Use `create(RecoverResponseSchema)` to create a new message.
  */
-export const RecoverResponseSchema: GenMessage<RecoverResponse> =
-  /*@__PURE__*/
-  messageDesc(file_mesh_api, 3);
+export const RecoverResponseSchema: GenMessage<RecoverResponse> = /*@__PURE__*/ messageDesc(
+  file_mesh_api,
+  3,
+);
 
 /**
  * @generated from service meshapi.MeshAPI

@@ -12,11 +12,9 @@ import type { Message } from '@bufbuild/protobuf';
 /**
  * Describes the file user-api.proto.
  */
-export const file_user_api: GenFile =
-  /*@__PURE__*/
-  fileDesc(
-    'Cg51c2VyLWFwaS5wcm90bxIHdXNlcmFwaSKfAQoSU2V0TWFuaWZlc3RSZXF1ZXN0EhAKCG1hbmlmZXN0GAEgASgMEhAKCHBvbGljaWVzGAIgAygMEiAKGHByZXZpb3VzX3RyYW5zaXRpb25faGFzaBgDIAEoDBIXCg9pZGVtcG90ZW5jeV9rZXkYBCABKAkSEQoJb3duZXJfa2V5GAUgASgMEhcKD293bmVyX3NpZ25hdHVyZRgGIAEoDCKXAQoTU2V0TWFuaWZlc3RSZXNwb25zZRIUCgxyb290X2NhX2NlcnQYASABKAwSFAoMbWVzaF9jYV9jZXJ0GAIgASgMEhcKD3RyYW5zaXRpb25faGFzaBgDIAEoDBISCgpnZW5lcmF0aW9uGAQgASgEEicKC3NlZWRfc2hhcmVzGAUgAygLMhIudXNlcmFwaS5TZWVkU2hhcmUiMgoJU2VlZFNoYXJlEhEKCW93bmVyX2tleRgBIAEoDBISCgpjaXBoZXJ0ZXh0GAIgASgMIjMKGENvbmZpcm1TZWVkU2hhcmVzUmVxdWVzdBIXCg9pZGVtcG90ZW5jeV9rZXkYASABKAkiGwoZQ29uZmlybVNlZWRTaGFyZXNSZXNwb25zZSIvChNHZXRNYW5pZmVzdHNSZXF1ZXN0EhgKEGZpcnN0X2dlbmVyYXRpb24YASABKAQirgEKFEdldE1hbmlmZXN0c1Jlc3BvbnNlEhEKCW1hbmlmZXN0cxgBIAMoDBIZChF0cmFuc2l0aW9uX2hhc2hlcxgCIAMoDBIUCgxyb290X2NhX2NlcnQYAyABKAwSFAoMbWVzaF9jYV9jZXJ0GAQgASgMEhgKEGZpcnN0X2dlbmVyYXRpb24YBSABKAQSEgoKZ2VuZXJhdGlvbhgGIAEoBBIOCgZsYXRlc3QYByABKAwieAoVUmVzdG9yZUhpc3RvcnlSZXF1ZXN0EhEKCW1hbmlmZXN0cxgBIAMoDBIgChhwcmV2aW91c190cmFuc2l0aW9uX2hhc2gYAiABKAwSDgoGbGF0ZXN0GAMgASgMEgwKBHNlZWQYBCABKAwSDAoEc2FsdBgFIAEoDCJDChZSZXN0b3JlSGlzdG9yeVJlc3BvbnNlEhcKD3RyYW5zaXRpb25faGFzaBgBIAEoDBIQCghjb21wbGV0ZRgCIAEoCCJaCg5SZWNvdmVyUmVxdWVzdBIMCgRzZWVkGAEgASgMEgwKBHNhbHQYAiABKAwSDQoFZm9yY2UYAyABKAgSHQoVa25vd25fdHJhbnNpdGlvbl9oYXNoGAQgASgMIj4KD1JlY292ZXJSZXNwb25zZRIXCg90cmFuc2l0aW9uX2hhc2gYASABKAwSEgoKZ2VuZXJhdGlvbhgCIAEoBCIyChJHZXRFdmlkZW5jZVJlcXVlc3QSDQoFbm9uY2UYASABKAwSDQoFdHlwZXMYAiADKAkiRAoTR2V0RXZpZGVuY2VSZXNwb25zZRIMCgR0eXBlGAEgASgJEhAKCGV2aWRlbmNlGAIgASgMEg0KBW5vbmNlGAMgASgMIhIKEEdldFN0YXR1c1JlcXVlc3Qi3QMKEUdldFN0YXR1c1Jlc3BvbnNlEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDgoGcmVhc29uGAMgASgJEhIKCmdlbmVyYXRpb24YBCABKAQSFwoPdHJhbnNpdGlvbl9oYXNoGAUgASgMEhwKFG1lc2hfY2Ffbm90X2FmdGVyX21zGAYgASgEEhwKBXBlZXJzGAcgAygLMg0udXNlcmFwaS5QZWVyEh0KEHJlY292ZXJ5X2ZhaWx1cmUYCCABKAlIAIgBARIgChhyZWNvdmVyeV9mYWlsdXJlX21lc3NhZ2UYCSABKAkSGwoTcGVuZGluZ19jb25uZWN0aW9ucxgKIAEoDRIYChBvcGVuX2Nvbm5lY3Rpb25zGAsgASgNEg8KB3JlZnVzZWQYDCABKAQSFQoNc3RhcnRlZF9hdF9tcxgNIAEoBBIhCghwb2xpY2llcxgOIAMoCzIPLnVzZXJhcGkuUG9saWN5EhQKDHBvbGljeV9jb3VudBgPIAEoDRIQCgh3YXJuaW5ncxgQIAMoCRIUCgx0cnVzdF9kb21haW4YESABKAkSHAoFcm9vdHMYEiADKAsyDS51c2VyYXBpLlJvb3RCEwoRX3JlY292ZXJ5X2ZhaWx1cmUiSQoEUm9vdBIVCg1zZXJpYWxfbnVtYmVyGAEgASgJEhMKC2lzc3Vlc19mcm9tGAIgASgJEhUKDXRydXN0ZWRfdW50aWwYAyABKAkifAoGUG9saWN5EhAKCGlkZW50aXR5GAEgASgMEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIRCglzcGlmZmVfaWQYBCABKAkSCwoDc2FuGAUgAygJEhYKCW5vZGVfa2V5cxgGIAEoDUgAiAEBQgwKCl9ub2RlX2tleXMiTQoEUGVlchIMCgRuYW1lGAEgASgJEgwKBGhvc3QYAiABKAkSDAoEcG9ydBgDIAEoDRINCgVzdGF0ZRgEIAEoCRIMCgRsaXZlGAUgASgIMpsECgdVc2VyQVBJEkgKC1NldE1hbmlmZXN0EhsudXNlcmFwaS5TZXRNYW5pZmVzdFJlcXVlc3QaHC51c2VyYXBpLlNldE1hbmlmZXN0UmVzcG9uc2USWgoRQ29uZmlybVNlZWRTaGFyZXMSIS51c2VyYXBpLkNvbmZpcm1TZWVkU2hhcmVzUmVxdWVzdBoiLnVzZXJhcGkuQ29uZmlybVNlZWRTaGFyZXNSZXNwb25zZRJLCgxHZXRNYW5pZmVzdHMSHC51c2VyYXBpLkdldE1hbmlmZXN0c1JlcXVlc3QaHS51c2VyYXBpLkdldE1hbmlmZXN0c1Jlc3BvbnNlEjwKB1JlY292ZXISFy51c2VyYXBpLlJlY292ZXJSZXF1ZXN0GhgudXNlcmFwaS5SZWNvdmVyUmVzcG9uc2USUQoOUmVzdG9yZUhpc3RvcnkSHi51c2VyYXBpLlJlc3RvcmVIaXN0b3J5UmVxdWVzdBofLnVzZXJhcGkuUmVzdG9yZUhpc3RvcnlSZXNwb25zZRJICgtHZXRFdmlkZW5jZRIbLnVzZXJhcGkuR2V0RXZpZGVuY2VSZXF1ZXN0GhwudXNlcmFwaS5HZXRFdmlkZW5jZVJlc3BvbnNlEkIKCUdldFN0YXR1cxIZLnVzZXJhcGkuR2V0U3RhdHVzUmVxdWVzdBoaLnVzZXJhcGkuR2V0U3RhdHVzUmVzcG9uc2ViBnByb3RvMw',
-  );
+export const file_user_api: GenFile = /*@__PURE__*/ fileDesc(
+  'Cg51c2VyLWFwaS5wcm90bxIHdXNlcmFwaSKfAQoSU2V0TWFuaWZlc3RSZXF1ZXN0EhAKCG1hbmlmZXN0GAEgASgMEhAKCHBvbGljaWVzGAIgAygMEiAKGHByZXZpb3VzX3RyYW5zaXRpb25faGFzaBgDIAEoDBIXCg9pZGVtcG90ZW5jeV9rZXkYBCABKAkSEQoJb3duZXJfa2V5GAUgASgMEhcKD293bmVyX3NpZ25hdHVyZRgGIAEoDCKXAQoTU2V0TWFuaWZlc3RSZXNwb25zZRIUCgxyb290X2NhX2NlcnQYASABKAwSFAoMbWVzaF9jYV9jZXJ0GAIgASgMEhcKD3RyYW5zaXRpb25faGFzaBgDIAEoDBISCgpnZW5lcmF0aW9uGAQgASgEEicKC3NlZWRfc2hhcmVzGAUgAygLMhIudXNlcmFwaS5TZWVkU2hhcmUiMgoJU2VlZFNoYXJlEhEKCW93bmVyX2tleRgBIAEoDBISCgpjaXBoZXJ0ZXh0GAIgASgMIjMKGENvbmZpcm1TZWVkU2hhcmVzUmVxdWVzdBIXCg9pZGVtcG90ZW5jeV9rZXkYASABKAkiGwoZQ29uZmlybVNlZWRTaGFyZXNSZXNwb25zZSIvChNHZXRNYW5pZmVzdHNSZXF1ZXN0EhgKEGZpcnN0X2dlbmVyYXRpb24YASABKAQirgEKFEdldE1hbmlmZXN0c1Jlc3BvbnNlEhEKCW1hbmlmZXN0cxgBIAMoDBIZChF0cmFuc2l0aW9uX2hhc2hlcxgCIAMoDBIUCgxyb290X2NhX2NlcnQYAyABKAwSFAoMbWVzaF9jYV9jZXJ0GAQgASgMEhgKEGZpcnN0X2dlbmVyYXRpb24YBSABKAQSEgoKZ2VuZXJhdGlvbhgGIAEoBBIOCgZsYXRlc3QYByABKAwieAoVUmVzdG9yZUhpc3RvcnlSZXF1ZXN0EhEKCW1hbmlmZXN0cxgBIAMoDBIgChhwcmV2aW91c190cmFuc2l0aW9uX2hhc2gYAiABKAwSDgoGbGF0ZXN0GAMgASgMEgwKBHNlZWQYBCABKAwSDAoEc2FsdBgFIAEoDCJDChZSZXN0b3JlSGlzdG9yeVJlc3BvbnNlEhcKD3RyYW5zaXRpb25faGFzaBgBIAEoDBIQCghjb21wbGV0ZRgCIAEoCCJaCg5SZWNvdmVyUmVxdWVzdBIMCgRzZWVkGAEgASgMEgwKBHNhbHQYAiABKAwSDQoFZm9yY2UYAyABKAgSHQoVa25vd25fdHJhbnNpdGlvbl9oYXNoGAQgASgMIj4KD1JlY292ZXJSZXNwb25zZRIXCg90cmFuc2l0aW9uX2hhc2gYASABKAwSEgoKZ2VuZXJhdGlvbhgCIAEoBCIyChJHZXRFdmlkZW5jZVJlcXVlc3QSDQoFbm9uY2UYASABKAwSDQoFdHlwZXMYAiADKAkiRAoTR2V0RXZpZGVuY2VSZXNwb25zZRIMCgR0eXBlGAEgASgJEhAKCGV2aWRlbmNlGAIgASgMEg0KBW5vbmNlGAMgASgMIhIKEEdldFN0YXR1c1JlcXVlc3Qi3QMKEUdldFN0YXR1c1Jlc3BvbnNlEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDgoGcmVhc29uGAMgASgJEhIKCmdlbmVyYXRpb24YBCABKAQSFwoPdHJhbnNpdGlvbl9oYXNoGAUgASgMEhwKFG1lc2hfY2Ffbm90X2FmdGVyX21zGAYgASgEEhwKBXBlZXJzGAcgAygLMg0udXNlcmFwaS5QZWVyEh0KEHJlY292ZXJ5X2ZhaWx1cmUYCCABKAlIAIgBARIgChhyZWNvdmVyeV9mYWlsdXJlX21lc3NhZ2UYCSABKAkSGwoTcGVuZGluZ19jb25uZWN0aW9ucxgKIAEoDRIYChBvcGVuX2Nvbm5lY3Rpb25zGAsgASgNEg8KB3JlZnVzZWQYDCABKAQSFQoNc3RhcnRlZF9hdF9tcxgNIAEoBBIhCghwb2xpY2llcxgOIAMoCzIPLnVzZXJhcGkuUG9saWN5EhQKDHBvbGljeV9jb3VudBgPIAEoDRIQCgh3YXJuaW5ncxgQIAMoCRIUCgx0cnVzdF9kb21haW4YESABKAkSHAoFcm9vdHMYEiADKAsyDS51c2VyYXBpLlJvb3RCEwoRX3JlY292ZXJ5X2ZhaWx1cmUiSQoEUm9vdBIVCg1zZXJpYWxfbnVtYmVyGAEgASgJEhMKC2lzc3Vlc19mcm9tGAIgASgJEhUKDXRydXN0ZWRfdW50aWwYAyABKAkifAoGUG9saWN5EhAKCGlkZW50aXR5GAEgASgMEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIRCglzcGlmZmVfaWQYBCABKAkSCwoDc2FuGAUgAygJEhYKCW5vZGVfa2V5cxgGIAEoDUgAiAEBQgwKCl9ub2RlX2tleXMiTQoEUGVlchIMCgRuYW1lGAEgASgJEgwKBGhvc3QYAiABKAkSDAoEcG9ydBgDIAEoDRINCgVzdGF0ZRgEIAEoCRIMCgRsaXZlGAUgASgIMpsECgdVc2VyQVBJEkgKC1NldE1hbmlmZXN0EhsudXNlcmFwaS5TZXRNYW5pZmVzdFJlcXVlc3QaHC51c2VyYXBpLlNldE1hbmlmZXN0UmVzcG9uc2USWgoRQ29uZmlybVNlZWRTaGFyZXMSIS51c2VyYXBpLkNvbmZpcm1TZWVkU2hhcmVzUmVxdWVzdBoiLnVzZXJhcGkuQ29uZmlybVNlZWRTaGFyZXNSZXNwb25zZRJLCgxHZXRNYW5pZmVzdHMSHC51c2VyYXBpLkdldE1hbmlmZXN0c1JlcXVlc3QaHS51c2VyYXBpLkdldE1hbmlmZXN0c1Jlc3BvbnNlEjwKB1JlY292ZXISFy51c2VyYXBpLlJlY292ZXJSZXF1ZXN0GhgudXNlcmFwaS5SZWNvdmVyUmVzcG9uc2USUQoOUmVzdG9yZUhpc3RvcnkSHi51c2VyYXBpLlJlc3RvcmVIaXN0b3J5UmVxdWVzdBofLnVzZXJhcGkuUmVzdG9yZUhpc3RvcnlSZXNwb25zZRJICgtHZXRFdmlkZW5jZRIbLnVzZXJhcGkuR2V0RXZpZGVuY2VSZXF1ZXN0GhwudXNlcmFwaS5HZXRFdmlkZW5jZVJlc3BvbnNlEkIKCUdldFN0YXR1cxIZLnVzZXJhcGkuR2V0U3RhdHVzUmVxdWVzdBoaLnVzZXJhcGkuR2V0U3RhdHVzUmVzcG9uc2ViBnByb3RvMw',
+);
 
 /**
  * @generated from message userapi.SetManifestRequest
@@ -68,9 +66,10 @@ export type SetManifestRequest = Message<'userapi.SetManifestRequest'> & {
  * Describes the message userapi.SetManifestRequest.
  * Use `create(SetManifestRequestSchema)` to create a new message.
  */
-export const SetManifestRequestSchema: GenMessage<SetManifestRequest> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 0);
+export const SetManifestRequestSchema: GenMessage<SetManifestRequest> = /*@__PURE__*/ messageDesc(
+  file_user_api,
+  0,
+);
 
 /**
  * @generated from message userapi.SetManifestResponse
@@ -112,9 +111,10 @@ export type SetManifestResponse = Message<'userapi.SetManifestResponse'> & {
  * Describes the message userapi.SetManifestResponse.
  * Use `create(SetManifestResponseSchema)` to create a new message.
  */
-export const SetManifestResponseSchema: GenMessage<SetManifestResponse> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 1);
+export const SetManifestResponseSchema: GenMessage<SetManifestResponse> = /*@__PURE__*/ messageDesc(
+  file_user_api,
+  1,
+);
 
 /**
  * @generated from message userapi.SeedShare
@@ -156,8 +156,7 @@ export type ConfirmSeedSharesRequest = Message<'userapi.ConfirmSeedSharesRequest
  * Use `create(ConfirmSeedSharesRequestSchema)` to create a new message.
  */
 export const ConfirmSeedSharesRequestSchema: GenMessage<ConfirmSeedSharesRequest> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 3);
+  /*@__PURE__*/ messageDesc(file_user_api, 3);
 
 /**
  * @generated from message userapi.ConfirmSeedSharesResponse
@@ -169,8 +168,7 @@ export type ConfirmSeedSharesResponse = Message<'userapi.ConfirmSeedSharesRespon
  * Use `create(ConfirmSeedSharesResponseSchema)` to create a new message.
  */
 export const ConfirmSeedSharesResponseSchema: GenMessage<ConfirmSeedSharesResponse> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 4);
+  /*@__PURE__*/ messageDesc(file_user_api, 4);
 
 /**
  * @generated from message userapi.GetManifestsRequest
@@ -188,9 +186,10 @@ export type GetManifestsRequest = Message<'userapi.GetManifestsRequest'> & {
  * Describes the message userapi.GetManifestsRequest.
  * Use `create(GetManifestsRequestSchema)` to create a new message.
  */
-export const GetManifestsRequestSchema: GenMessage<GetManifestsRequest> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 5);
+export const GetManifestsRequestSchema: GenMessage<GetManifestsRequest> = /*@__PURE__*/ messageDesc(
+  file_user_api,
+  5,
+);
 
 /**
  * @generated from message userapi.GetManifestsResponse
@@ -249,8 +248,7 @@ export type GetManifestsResponse = Message<'userapi.GetManifestsResponse'> & {
  * Use `create(GetManifestsResponseSchema)` to create a new message.
  */
 export const GetManifestsResponseSchema: GenMessage<GetManifestsResponse> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 6);
+  /*@__PURE__*/ messageDesc(file_user_api, 6);
 
 /**
  * @generated from message userapi.RestoreHistoryRequest
@@ -295,8 +293,7 @@ export type RestoreHistoryRequest = Message<'userapi.RestoreHistoryRequest'> & {
  * Use `create(RestoreHistoryRequestSchema)` to create a new message.
  */
 export const RestoreHistoryRequestSchema: GenMessage<RestoreHistoryRequest> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 7);
+  /*@__PURE__*/ messageDesc(file_user_api, 7);
 
 /**
  * @generated from message userapi.RestoreHistoryResponse
@@ -322,8 +319,7 @@ export type RestoreHistoryResponse = Message<'userapi.RestoreHistoryResponse'> &
  * Use `create(RestoreHistoryResponseSchema)` to create a new message.
  */
 export const RestoreHistoryResponseSchema: GenMessage<RestoreHistoryResponse> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 8);
+  /*@__PURE__*/ messageDesc(file_user_api, 8);
 
 /**
  * @generated from message userapi.RecoverRequest
@@ -362,9 +358,10 @@ export type RecoverRequest = Message<'userapi.RecoverRequest'> & {
  * Describes the message userapi.RecoverRequest.
  * Use `create(RecoverRequestSchema)` to create a new message.
  */
-export const RecoverRequestSchema: GenMessage<RecoverRequest> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 9);
+export const RecoverRequestSchema: GenMessage<RecoverRequest> = /*@__PURE__*/ messageDesc(
+  file_user_api,
+  9,
+);
 
 /**
  * @generated from message userapi.RecoverResponse
@@ -385,9 +382,10 @@ export type RecoverResponse = Message<'userapi.RecoverResponse'> & {
  * Describes the message userapi.RecoverResponse.
  * Use `create(RecoverResponseSchema)` to create a new message.
  */
-export const RecoverResponseSchema: GenMessage<RecoverResponse> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 10);
+export const RecoverResponseSchema: GenMessage<RecoverResponse> = /*@__PURE__*/ messageDesc(
+  file_user_api,
+  10,
+);
 
 /**
  * @generated from message userapi.GetEvidenceRequest
@@ -412,9 +410,10 @@ export type GetEvidenceRequest = Message<'userapi.GetEvidenceRequest'> & {
  * Describes the message userapi.GetEvidenceRequest.
  * Use `create(GetEvidenceRequestSchema)` to create a new message.
  */
-export const GetEvidenceRequestSchema: GenMessage<GetEvidenceRequest> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 11);
+export const GetEvidenceRequestSchema: GenMessage<GetEvidenceRequest> = /*@__PURE__*/ messageDesc(
+  file_user_api,
+  11,
+);
 
 /**
  * @generated from message userapi.GetEvidenceResponse
@@ -446,9 +445,10 @@ export type GetEvidenceResponse = Message<'userapi.GetEvidenceResponse'> & {
  * Describes the message userapi.GetEvidenceResponse.
  * Use `create(GetEvidenceResponseSchema)` to create a new message.
  */
-export const GetEvidenceResponseSchema: GenMessage<GetEvidenceResponse> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 12);
+export const GetEvidenceResponseSchema: GenMessage<GetEvidenceResponse> = /*@__PURE__*/ messageDesc(
+  file_user_api,
+  12,
+);
 
 /**
  * @generated from message userapi.GetStatusRequest
@@ -459,9 +459,10 @@ export type GetStatusRequest = Message<'userapi.GetStatusRequest'> & {};
  * Describes the message userapi.GetStatusRequest.
  * Use `create(GetStatusRequestSchema)` to create a new message.
  */
-export const GetStatusRequestSchema: GenMessage<GetStatusRequest> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 13);
+export const GetStatusRequestSchema: GenMessage<GetStatusRequest> = /*@__PURE__*/ messageDesc(
+  file_user_api,
+  13,
+);
 
 /**
  * @generated from message userapi.GetStatusResponse
@@ -584,9 +585,10 @@ export type GetStatusResponse = Message<'userapi.GetStatusResponse'> & {
  * Describes the message userapi.GetStatusResponse.
  * Use `create(GetStatusResponseSchema)` to create a new message.
  */
-export const GetStatusResponseSchema: GenMessage<GetStatusResponse> =
-  /*@__PURE__*/
-  messageDesc(file_user_api, 14);
+export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE__*/ messageDesc(
+  file_user_api,
+  14,
+);
 
 /**
  * @generated from message userapi.Root

@@ -8,7 +8,6 @@ import * as fs from 'node:fs';
 import { dirname, isAbsolute, resolve } from 'node:path';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { isAppUser } from '../../../system/app-uids.ts';
-import { Cleanup } from './cleanup.ts';
 
 /** Opens a name without opening or following the file behind it (open(2)). */
 const O_PATH_NOFOLLOW = 0o10_000_000 | fs.constants.O_NOFOLLOW;
@@ -45,7 +44,7 @@ function ifReachable(open: () => number): number | null {
  * Walks the path through file descriptors, so that a rename cannot make it find another owner.
  * Returns null if only root controls the path.
  */
-function controllerOf(path: string, opened: Cleanup): ControlledPath | null {
+function controllerOf(path: string, opened: DisposableStack): ControlledPath | null {
   if (process.platform !== 'linux' || process.geteuid?.() !== 0) return null;
 
   const pin = (name: string): number =>
@@ -92,7 +91,7 @@ function controllerOf(path: string, opened: Cleanup): ControlledPath | null {
 
 /** Whether this process is root, and another user controls the path. */
 export function isControlledByOtherUser(path: string): boolean {
-  using opened = new Cleanup();
+  using opened = new DisposableStack();
   return controllerOf(path, opened) !== null;
 }
 
@@ -101,7 +100,7 @@ export function isControlledByOtherUser(path: string): boolean {
  * the command does something before `actAsOwner` that it cannot repeat, such as reading a pipe.
  */
 export function prepareToActAsOwner(path: string): void {
-  using opened = new Cleanup();
+  using opened = new DisposableStack();
   const isNeeded = controllerOf(path, opened)?.closed !== undefined;
   if (!isNeeded || process.env[OWN_MOUNTS_VARIABLE] === String(process.pid)) return;
 
@@ -129,7 +128,7 @@ export function prepareToActAsOwner(path: string): void {
  */
 export function actAsOwner(path: string): Disposable & { readonly path: string } {
   prepareToActAsOwner(path);
-  using changed = new Cleanup();
+  using changed = new DisposableStack();
   const controlled = controllerOf(path, changed);
   if (controlled === null) return { path, [Symbol.dispose]: () => undefined };
 

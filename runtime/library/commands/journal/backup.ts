@@ -16,7 +16,6 @@ import type { Run } from '../command.ts';
 import { commandError } from '../errors.ts';
 import { onSignals } from '../signals.ts';
 import { actAsOwner, prepareToActAsOwner } from './act-as-owner.ts';
-import { Cleanup } from './cleanup.ts';
 import { isLocked, openChecked } from './journal-file.ts';
 
 /** How long the program defers checkpoints for each request, in each attempt after the first. */
@@ -54,7 +53,7 @@ async function writeBackup(file: string, copy: string, signal: AbortSignal): Pro
   const create = (ending: string) => atCopy((_, draft) => fs.open(draft + ending, 'ax', 0o600));
 
   await atCopy(async (path) => assertUnused(path, copy));
-  using cleanup = new Cleanup();
+  using cleanup = new DisposableStack();
   cleanup.defer(() => {
     using owner = actAsOwner(copy);
     for (const ending of ['', '-wal']) rmSync(owner.path + suffix + ending, { force: true });
@@ -91,7 +90,7 @@ function assertUnused(path: string, copy: string): void {
 type Targets = Readonly<Record<'' | '-wal', fs.FileHandle>>;
 
 async function copyConsistently(file: string, targets: Targets, signal: AbortSignal) {
-  using opened = new Cleanup();
+  using opened = new DisposableStack();
   const owner = opened.use(actAsOwner(file));
   openChecked(owner.path, file, opened);
   const path = await fs.realpath(owner.path);
@@ -164,7 +163,7 @@ async function logHeaderOf(path: string): Promise<string> {
 /** Opening a journal checks all its pages. Closing it would not report a failure to merge the log. */
 function verifyAndMerge(path: string, shownPath: string): void {
   try {
-    using opened = new Cleanup();
+    using opened = new DisposableStack();
     const journal = opened.adopt(openJournal({ path, clock: systemClock }), (open) => open.close());
     const db = databaseOf(journal);
     db?.use(() => db.pragma('wal_checkpoint(TRUNCATE)'));

@@ -10,7 +10,6 @@ import { openJournal } from '../../storage/journal/journal.sqlite.ts';
 import { SQLITE, sqliteCodeOf } from '../../../system/sqlite/database.ts';
 import { actAsOwner, prepareToActAsOwner } from './act-as-owner.ts';
 import { commandError } from '../errors.ts';
-import { Cleanup } from './cleanup.ts';
 
 export type Access = 'read' | 'write';
 
@@ -40,7 +39,7 @@ function openError(path: string, why: string): Error {
 }
 
 /** Returns a descriptor. `openJournal` would create a missing file, and call any other file corrupt. */
-export function openChecked(path: string, shownPath: string, opened: Cleanup): number {
+export function openChecked(path: string, shownPath: string, opened: DisposableStack): number {
   let fd;
   try {
     fd = opened.adopt(fs.openSync(path, fs.constants.O_NONBLOCK), fs.closeSync);
@@ -58,7 +57,7 @@ export function openChecked(path: string, shownPath: string, opened: Cleanup): n
 }
 
 export function isSqliteFile(path: string): boolean {
-  using opened = new Cleanup();
+  using opened = new DisposableStack();
   try {
     // Opening a named pipe would disturb its writer.
     return fs.statSync(path).isFile() && openChecked(path, path, opened) >= 0;
@@ -80,14 +79,18 @@ export function isLocked(path: string): boolean {
 }
 
 /** Returns the path of a private copy, which exists until `cleanup` is disposed of. */
-export function copyJournal(shownPath: string, cleanup: Cleanup, { ifUnlocked = false } = {}) {
+export function copyJournal(
+  shownPath: string,
+  cleanup: DisposableStack,
+  { ifUnlocked = false } = {},
+) {
   prepareToActAsOwner(shownPath);
   const folder = fs.mkdtempSync(join(tmpdir(), 'mesh-journal-'));
   cleanup.defer(() => fs.rmSync(folder, { recursive: true, force: true }));
   const copy = join(folder, 'journal');
 
   for (let attempt = 0; attempt < COPIES_MAX; attempt++) {
-    using opened = new Cleanup();
+    using opened = new DisposableStack();
     let file, log, before;
     {
       using owner = actAsOwner(shownPath);
@@ -128,7 +131,7 @@ export async function withJournalFile<Result>(
   access: Access,
   use: (journal: Journal) => Result | Promise<Result>,
 ): Promise<Result> {
-  using cleanup = new Cleanup();
+  using cleanup = new DisposableStack();
   const path =
     access === 'read'
       ? copyJournal(shownPath, cleanup, { ifUnlocked: true })

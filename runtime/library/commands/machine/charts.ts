@@ -15,7 +15,6 @@ import { text } from '../option-values.ts';
 import { assertOutputFile } from '../output/output-file.ts';
 import { table } from '../output/table.ts';
 import { assertNoPlaceholders, loadMachine, looksLikePath, modelOf, moduleOf } from './modules.ts';
-import { Cleanup } from '../journal/cleanup.ts';
 
 type Format = 'json' | 'mermaid' | 'svg';
 
@@ -92,7 +91,7 @@ export const check: Run = async (invocation) => {
   const migrate = text(options['migrate']);
   const accept = acceptedIn(options);
 
-  using cleanup = new Cleanup();
+  using cleanup = new DisposableStack();
   const journal = await journalToCheck(options, cleanup);
   const chart = readChart(file, read(file));
   const machine = await loadMachine(invocation, args['new'] ?? '');
@@ -150,7 +149,7 @@ export const check: Run = async (invocation) => {
 };
 
 /** Root checks a copy of a file that another user controls. The copy exists until `cleanup` runs. */
-async function journalToCheck(options: Invocation['options'], cleanup: Cleanup) {
+async function journalToCheck(options: Invocation['options'], cleanup: DisposableStack) {
   const journal = text(options['journal']);
   const schema = text(options['schema']);
   if (journal === '' || (journal === undefined && (schema ?? options['path']) !== undefined))

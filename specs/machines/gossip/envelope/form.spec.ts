@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { isEnvelope, envelopeSchema } from '../../../../machines/gossip/envelope.ts';
 import { metaMessage, publicMessage, samplePeer } from '../../../support/gossip/envelopes.ts';
@@ -74,8 +74,8 @@ describe('isEnvelope', () => {
     );
   });
 
-  it('agrees with the schema on any change to one field', () => {
-    fc.assert(
+  it('agrees with the schema on any change to one field', async () => {
+    await fc.assert(
       fc.property(
         fc.nat(samples.length - 1),
         fc.constantFrom(...members),
@@ -90,8 +90,8 @@ describe('isEnvelope', () => {
     );
   });
 
-  it('agrees with the schema on any JSON value', () => {
-    fc.assert(
+  it('agrees with the schema on any JSON value', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue(), (value) => {
         expect(isEnvelope(value)).toBe(envelopeSchema.safeParse(value).success);
         const inner = { ...samples[0], header: value };

@@ -1,6 +1,6 @@
 import { codeThrownBy } from '../../../support/thrown-code.ts';
 import canonicalize from 'canonicalize';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   canonicalEnvelope,
@@ -112,8 +112,8 @@ describe('checkEnvelope', () => {
     ]);
   });
 
-  it('refuses arbitrary JSON values with a coded error', () => {
-    fc.assert(
+  it('refuses arbitrary JSON values with a coded error', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue({ maxDepth: 6 }), (value) => {
         expect(codeThrownBy(() => checkEnvelope(value))).toMatch(/^MESH_ERR_ENVELOPE_/);
         expect(codeThrownBy(() => checkEnvelope({ ...envelope, header: value }))).toMatch(
@@ -143,8 +143,8 @@ const anyHeader = fc
   }));
 
 describe('canonicalUnsignedHeader, canonicalEnvelope', () => {
-  it('match the RFC 8785 canonical form', () => {
-    fc.assert(
+  it('match the RFC 8785 canonical form', async () => {
+    await fc.assert(
       fc.property(anyHeader, fc.base64String(), (some, body) => {
         const { message_id: _, ...unsigned } = some;
         expect(canonicalUnsignedHeader(some)).toBe(canonicalize(unsigned));

@@ -5,7 +5,7 @@
  */
 import { open, readFile, writeFile } from 'node:fs/promises';
 import { PassThrough, Transform } from 'node:stream';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
@@ -96,7 +96,7 @@ describe('a file transfer', () => {
 
   it('delivers identical bytes, whichever older version the receiver has', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.nat(120_000),
         fc.array(fc.record({ at: fc.nat(120_000), cut: fc.nat(30_000), put: fc.nat(5_000) }), {
           maxLength: 3,
@@ -142,7 +142,7 @@ describe('a file transfer', () => {
       kind: fc.constantFrom('cut' as const, 'flip' as const),
     });
     await fc.assert(
-      fc.asyncProperty(fault, fc.boolean(), async ({ at, kind }, isUp) => {
+      fc.property(fault, fc.boolean(), async ({ at, kind }, isUp) => {
         const faults = isUp ? { up: { at, kind } } : { down: { at: at % 60, kind } };
         const { sent, received, copy } = await send(content, [folder.file('before')], faults);
         for (const side of [sent, received])
@@ -184,7 +184,7 @@ describe('Channel', () => {
       fc.tuple(fc.constantFrom('j', 'b', 'z', '.', 'x'), fc.nat(40), fc.uint8Array()),
     );
     await fc.assert(
-      fc.asyncProperty(frames, async (all) => {
+      fc.property(frames, async (all) => {
         const bytes = all.flatMap(([type, more, payload]) => {
           const header = Buffer.from([type.charCodeAt(0), 0, 0, 0, payload.length + (more % 3)]);
           return [header, Buffer.from(payload)];

@@ -42,7 +42,7 @@ function identityOf(app: string) {
   });
   const chain = [certificate, mesh.authority.intermediateCertificate];
   return {
-    key: String(key.export({ type: 'pkcs8', format: 'pem' })),
+    key: key.export({ type: 'pkcs8', format: 'pem' }),
     cert: chain.map(pemOf).join(''),
     ca: pemOf(mesh.authority.rootCertificate),
   };

@@ -47,13 +47,13 @@ const PIECES = [
 ];
 
 describe('request parsing', () => {
-  it('finds the headers and body of any well-formed request, however it is fragmented', () => {
+  it('finds the headers and body of any well-formed request, however it is fragmented', async () => {
     const request = fc.record({
       fields: fc.array(field, { maxLength: 8 }),
       body: fc.uint8Array({ maxLength: 200 }),
       seed: fc.integer(),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(request, ({ fields, body, seed }) => {
         const others = fields.filter(([name]) => !OWN.some((own) => own.test(name)));
         const lines = others.map(
@@ -76,9 +76,9 @@ describe('request parsing', () => {
     );
   });
 
-  it('gives the same result for arbitrary bytes, however they are fragmented', () => {
+  it('gives the same result for arbitrary bytes, however they are fragmented', async () => {
     const piece = fc.oneof(fc.constantFrom(...PIECES), latin1(0, 3));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(piece, { maxLength: 14 }), fc.integer(), (pieces, seed) => {
         const bytes = Buffer.from(pieces.join(''), 'latin1');
         const whole = readRequests([bytes]);
@@ -107,7 +107,7 @@ describe('HeadParser', () => {
     expect(found('GET / HTTP/1.1\r\nX: a\r\n\r\n')).toBeUndefined();
   });
 
-  it("parses requests correctly if they repeat the previous request's headers", () => {
+  it("parses requests correctly if they repeat the previous request's headers", async () => {
     const fields = fc.constantFrom(
       '',
       'A: b\r\n',
@@ -117,7 +117,7 @@ describe('HeadParser', () => {
     );
     const path = fc.constantFrom('/', '/long', '/?query');
     const heads = fc.array(fc.tuple(path, fields), { minLength: 2, maxLength: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(heads, fc.integer(), (parts, seed) => {
         const texts = parts.map(([at, lines]) => `GET ${at} HTTP/1.1\r\nHost: a\r\n${lines}\r\n`);
         const each = texts.flatMap((text) => readRequests([Buffer.from(text)]).requests);
@@ -129,7 +129,7 @@ describe('HeadParser', () => {
     );
   });
 
-  it("parses responses correctly if they repeat the previous response's headers", () => {
+  it("parses responses correctly if they repeat the previous response's headers", async () => {
     const line = fc.constantFrom('200 OK', '200 Fine', '404 Not Found', '103 Early');
     const fields = fc.constantFrom('', 'A: b\r\n', 'A: c\r\n', 'Content-Length: 0\r\n');
     const asked = { method: 'GET', upgrade: false };
@@ -145,7 +145,7 @@ describe('HeadParser', () => {
       return heads;
     };
     const parserOf = () => new HeadParser<ResponseFields>('response', DEFAULT_LIMITS);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(line, fields), { minLength: 2, maxLength: 8 }), (parts) => {
         const texts = parts.map(([status, lines]) =>
           Buffer.from(`HTTP/1.1 ${status}\r\n${lines}\r\n`),
@@ -182,14 +182,14 @@ describe('BodyReader', () => {
     return [out, reader];
   };
 
-  it('forwards chunks of any size without extensions and trailers, however they are fragmented', () => {
+  it('forwards chunks of any size without extensions and trailers, however they are fragmented', async () => {
     const chunk = fc.tuple(
       latin1(1, 40),
       fc.constantFrom('', ';a', ';a=b', ';a="\\";b"', ';a=b;c="d e"'),
     );
     const trailers = fc.constantFrom('', 'X: y\r\n', 'X: y\r\nZ:\r\n');
     const all = fc.tuple(fc.array(chunk, { maxLength: 5 }), trailers, fc.integer());
-    fc.assert(
+    await fc.assert(
       fc.property(all, ([chunks, trailer, seed]) => {
         const framed = (extensions: boolean): string =>
           chunks

@@ -1,7 +1,7 @@
 import { codeThrownBy } from '../../../support/thrown-code.ts';
 import { readFileSync, readdirSync } from 'node:fs';
 import canonicalize from 'canonicalize';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import nacl from 'tweetnacl';
 import { describe, expect, it } from 'vitest';
 import { ENVELOPE_PAYLOAD_TYPE } from '../../../../machines/gossip/envelope.ts';
@@ -125,15 +125,15 @@ describe('decodeForm', () => {
     expect(decodeText(other)).toBe(code);
   });
 
-  it('rejects arbitrary bytes and any single changed byte with an error code', () => {
+  it('rejects arbitrary bytes and any single changed byte with an error code', async () => {
     const code = /^MESH_ERR_ENVELOPE_/;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => {
         expect(codeThrownBy(() => decodeForm(bytes))).toMatch(code);
       }),
     );
     const bytes = encodeEnvelope(message);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 }), (at, flip) => {
         const other = Buffer.from(bytes);
         other[at] = (other[at] ?? 0) ^ flip;

@@ -1,5 +1,5 @@
 import type * as Nip77 from '../../../../node_modules/nostr-tools/lib/types/nip77.d.ts';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readFileSync } from 'node:fs';
 import { createHash } from 'node:crypto';
 import { createRequire } from 'node:module';
@@ -79,13 +79,13 @@ describe('negentropy', () => {
   it(
     'finds the difference of any two sets, for any splitting and frame size',
     { tags: ['slow'] },
-    () => {
+    async () => {
       const splittings = fc.record({
         buckets: fc.integer({ min: 2, max: 20 }),
         idsMax: fc.integer({ min: 20, max: 40 }),
         frameBytesMax: fc.constantFrom(4_096, 6_000, 60_000, 1_000_000),
       });
-      fc.assert(
+      await fc.assert(
         fc.property(worlds, splittings, ({ mine, theirs }, splitting) => {
           const { found, frames } = run(mine, theirs, splitting);
           expect(sorted(found)).toEqual(difference(mine, theirs));
@@ -107,8 +107,8 @@ describe('negentropy', () => {
   it(
     'exchanges byte-identical frames with a third-party implementation',
     { tags: ['slow'] },
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(worlds, ({ mine, theirs }) => {
           const storage = new NegentropyStorageVector();
           // Its numbers have 32 bits.
@@ -209,11 +209,11 @@ describe('reconcile', () => {
     );
   });
 
-  it('replies to or rejects every damaged frame in bounded time', () => {
+  it('replies to or rejects every damaged frame in bounded time', async () => {
     const big = new SealedSet(Array.from({ length: 3_000 }, (_, index) => itemOf(index)));
     const good = Buffer.from(initiate(new SealedSet([itemOf(5_000)]), SPLITTING));
     const whole = Buffer.from(initiate(big, SPLITTING));
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.constantFrom(good, whole),
         fc.array(fc.tuple(fc.nat(400), fc.nat(255)), { maxLength: 4 }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { encodeEnvelope } from '../../../../runtime/gossip/envelope-crypto.ts';
@@ -111,7 +111,7 @@ describe('a post of arbitrary bytes', () => {
       .uint8Array({ minLength: 1, maxLength: 200 })
       .map((bytes) => Buffer.from(bytes.map((byte) => (byte === 10 ? 0 : byte))));
     await fc.assert(
-      fc.asyncProperty(fc.array(line, { minLength: 1, maxLength: 8 }), async (junk) => {
+      fc.property(fc.array(line, { minLength: 1, maxLength: 8 }), async (junk) => {
         const body = Buffer.concat(
           [...junk, encodeEnvelope(good)].flatMap((one) => [one, LINE_FEED]),
         );

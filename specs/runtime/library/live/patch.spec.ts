@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import {
   apply,
@@ -31,7 +31,7 @@ const { value } = fc.letrec((tie) => ({
 }));
 
 describe('diff', () => {
-  it('returns changes that turn the JSON of one value into the JSON of another', () => {
+  it('returns changes that turn the JSON of one value into the JSON of another', async () => {
     const property = fc.property(value, value, (a, b) => {
       const [before, after] = [{ view: a }, { view: b }];
       for (const next of [after, reusing(before, after)]) {
@@ -42,10 +42,10 @@ describe('diff', () => {
         expect(changed).toEqual(sent(after));
       }
     });
-    fc.assert(property, { numRuns: 2000 });
+    await fc.assert(property, { numRuns: 2000 });
   });
 
-  it('splices long arrays and strings correctly', () => {
+  it('splices long arrays and strings correctly', async () => {
     const items = fc.array(fc.oneof(fc.nat(9), value), { minLength: 6, maxLength: 20 });
     const edits = fc.array(fc.tuple(fc.nat(20), fc.nat(3), fc.array(value, { maxLength: 3 })), {
       maxLength: 3,
@@ -59,7 +59,7 @@ describe('diff', () => {
       const changes = sent(diff(before, after, true));
       expect(changes.reduce((all, one) => apply(all, one), sent(before))).toEqual(sent(after));
     });
-    fc.assert(property, { numRuns: 500 });
+    await fc.assert(property, { numRuns: 500 });
   });
 
   it('sends only an insertion or a deletion, if the client can splice', () => {
@@ -94,7 +94,7 @@ it('`reusing` and `apply` keep the identity of unchanged parts', () => {
   }
 });
 
-it('`changeAlike` is true only for pairs that have the same changes', () => {
+it('`changeAlike` is true only for pairs that have the same changes', async () => {
   const toJSON = function () {
     return [this.a + this.b];
   };
@@ -115,7 +115,7 @@ it('`changeAlike` is true only for pairs that have the same changes', () => {
     ];
     if (changeAlike(a, b)(c, d)) expect(changesOf(a, b)).toEqual(changesOf(c, d));
   });
-  fc.assert(property, { numRuns: 1000 });
+  await fc.assert(property, { numRuns: 1000 });
   expect(changeAlike({ a: 1, b: 1 }, { a: 1, b: 2 })({ a: 7, b: 1 }, { a: 7, b: 2 })).toBe(true);
 });
 

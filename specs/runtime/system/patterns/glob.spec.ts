@@ -1,6 +1,6 @@
 import { globSync, symlinkSync } from 'node:fs';
 import { matchesGlob } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { covers, globsOf, pathsMatching } from '../../../../runtime/system/patterns/glob.ts';
 import { put, scratch } from '../../../support/scratch.ts';
@@ -24,19 +24,19 @@ const path = joined(joined(fc.constantFrom(...Array.from('aaabb.-1')), 3).filter
 const RUNS = { seed: 1, numRuns: Number(process.env['MESH_SEEDS'] ?? 200) };
 
 describe('covers', () => {
-  it('agrees with path.matchesGlob', () => {
+  it('agrees with path.matchesGlob', async () => {
     const agrees = fc.property(pattern, fc.array(path, { minLength: 10 }), (one, paths) => {
       const [glob] = globsOf([one]);
       expect(paths.filter((each) => covers(glob, each))).toEqual(
         paths.filter((each) => matchesGlob(each, one) || matchesGlob(each, `${one}/**`)),
       );
     });
-    fc.assert(agrees, RUNS);
+    await fc.assert(agrees, RUNS);
   });
 });
 
 describe('pathsMatching', () => {
-  it('agrees with fs.globSync', () => {
+  it('agrees with fs.globSync', async () => {
     using folder = scratch();
     const names = ['a', 'b', 'ab', '.b', 'a.1'];
     for (const first of names)
@@ -48,7 +48,7 @@ describe('pathsMatching', () => {
     };
     // After `**`, Node's result for hidden folders depends on the order of the entries.
     const plain = pattern.filter((one) => !/\*\*(?:$|\/.*\.)/.test(one));
-    fc.assert(fc.property(plain, agrees), RUNS);
+    await fc.assert(fc.property(plain, agrees), RUNS);
     symlinkSync('a', folder.file('link'));
     symlinkSync('..', folder.file('a/up'));
     for (const one of ['*', '*/', '*/a', 'link/*', '*/a/a', '{.,a}/*', './a/../b/*', '**/ab/a'])
@@ -70,9 +70,9 @@ describe('globsOf', () => {
     );
   });
 
-  it('accepts any other text', () => {
+  it('accepts any other text', async () => {
     const text = joined(fc.constantFrom(...Array.from('a/*?[]^-+@()|{},.\\:$é😀\n')), 12);
-    fc.assert(
+    await fc.assert(
       fc.property(text, text, (one, name) => void covers(globsOf([one])[0], name)),
       RUNS,
     );

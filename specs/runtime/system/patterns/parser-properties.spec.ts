@@ -1,5 +1,5 @@
 import { parseEnv } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { startOrder } from '../../../../runtime/deploy/apps-file.ts';
@@ -21,15 +21,15 @@ const fileOf = (all: object, line: (name: string, value: string) => string): str
     .join('\n');
 
 describe('parseEnvFile', () => {
-  it('reads back any value in double quotes', () => {
+  it('reads back any value in double quotes', async () => {
     const readsBack = fc.property(variables(ANY), (all) => {
       const text = fileOf(all, (name, value) => `${name}="${value.replaceAll(/["\\$]/g, '\\$&')}"`);
       expect(parseEnvFile(text, '.env').variables).toEqual(all);
     });
-    fc.assert(readsBack, RUNS);
+    await fc.assert(readsBack, RUNS);
   });
 
-  it("agrees with Node's parser on values without expansion", () => {
+  it("agrees with Node's parser on values without expansion", async () => {
     const value = fc.oneof(
       textOf('ab=:/ ', 1).filter((one) => one.trim() !== ''),
       textOf('a #\n"').map((one) => `'${one}'`),
@@ -38,10 +38,10 @@ describe('parseEnvFile', () => {
       const text = fileOf(all, (name, one) => `export ${name}=${one} # comment`);
       expect(parseEnvFile(text, '.env').variables).toEqual({ ...parseEnv(text) });
     });
-    fc.assert(agrees, RUNS);
+    await fc.assert(agrees, RUNS);
   });
 
-  it('throws only MESH_ERR_CLI_INPUT', () => {
+  it('throws only MESH_ERR_CLI_INPUT', async () => {
     const isCoded = fc.property(ANY, ANY, (one, other) => {
       try {
         return Boolean(parseEnvFile(`A=${one}\nB=${other}`, '.env'));
@@ -49,12 +49,12 @@ describe('parseEnvFile', () => {
         return error.code === 'MESH_ERR_CLI_INPUT';
       }
     });
-    fc.assert(isCoded, RUNS);
+    await fc.assert(isCoded, RUNS);
   });
 });
 
 describe('readProcfile', () => {
-  it('reads back every command, with any spacing and line ending', () => {
+  it('reads back every command, with any spacing and line ending', async () => {
     using folder = scratch();
     const commands = variables(textOf('a :#$"&').map((one) => `a${one}b`));
     const ends = fc.constantFrom('\n', '\r\n', '\r');
@@ -66,28 +66,28 @@ describe('readProcfile', () => {
       put(folder.path, { Procfile: text.replaceAll('\n', end) });
       expect([...readProcfile(folder.path).processes]).toEqual(Object.entries(all));
     });
-    fc.assert(readsBack, RUNS);
+    await fc.assert(readsBack, RUNS);
   });
 });
 
 describe('plainJson', () => {
-  it('removes comments and trailing commas, and nothing else', () => {
+  it('removes comments and trailing commas, and nothing else', async () => {
     const keeps = fc.property(fc.array(textOf('/*",]\\\n a')), (items) => {
       const text = `[${items.map((one) => `/* " */${JSON.stringify(one)}, // "\n`).join('')}]`;
       expect(JSON.parse(plainJson(text))).toEqual(items);
       expect(plainJson(text)).toHaveLength(text.length);
     });
-    fc.assert(keeps, RUNS);
+    await fc.assert(keeps, RUNS);
   });
 });
 
 describe('parseYaml', () => {
-  it("agrees with the library's own handling of aliases and merge keys", () => {
+  it("agrees with the library's own handling of aliases and merge keys", async () => {
     const agrees = fc.property(variables(ANY), fc.jsonValue({ maxDepth: 2 }), (shared, other) => {
       const text = stringify({ a: shared, b: [shared, other], c: { '<<': shared, A: 1 } });
       expect(parseYaml(text, { merge: true })).toEqual(parse(text, { merge: true }));
     });
-    fc.assert(agrees, RUNS);
+    await fc.assert(agrees, RUNS);
   });
 
   it('ignores a separator at the end, and refuses a second document', () => {
@@ -101,7 +101,7 @@ describe('parseYaml', () => {
 });
 
 describe('startOrder', () => {
-  it('orders each app after its dependencies', () => {
+  it('orders each app after its dependencies', async () => {
     const isOrdered = fc.property(fc.array(fc.array(fc.nat())), (lists) => {
       const waits = lists.map((list, at) => [
         `${at}`,
@@ -112,6 +112,6 @@ describe('startOrder', () => {
       for (const [app, others] of waits)
         expect(order.slice(0, order.indexOf(app))).toEqual(expect.arrayContaining(others));
     });
-    fc.assert(isOrdered, RUNS);
+    await fc.assert(isOrdered, RUNS);
   });
 });

@@ -10,8 +10,8 @@ const check = fc.record({
 });
 
 describe('packChecks', () => {
-  it('round-trips every check, in order', () => {
-    fc.assert(
+  it('round-trips every check, in order', async () => {
+    await fc.assert(
       fc.property(fc.array(check, { maxLength: 70 }), (checks) => {
         expect(unpackChecks(packChecks(checks))).toEqual(checks);
       }),

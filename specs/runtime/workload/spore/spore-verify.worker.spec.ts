@@ -160,7 +160,7 @@ describe('a spore with random faults', () => {
     using folder = scratch();
     const mutations = fc.array(mutation, { minLength: 1, maxLength: 4 });
     await fc.assert(
-      fc.asyncProperty(mutations, async (steps) => {
+      fc.property(mutations, async (steps) => {
         const bytes = mutate(whole, steps);
         if (bytes.equals(whole)) return;
         const report = await examine(folder.file('a'), bytes, { trusted, expectedDigest });
@@ -175,7 +175,7 @@ describe('a spore with random faults', () => {
   it('is refused if it consists of arbitrary bytes', async () => {
     using folder = scratch();
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ maxLength: 600 }), async (bytes) => {
+      fc.property(fc.uint8Array({ maxLength: 600 }), async (bytes) => {
         expect((await examine(folder.file('a'), bytes, { trusted })).ok).toBe(false);
       }),
       { numRuns: 300 },

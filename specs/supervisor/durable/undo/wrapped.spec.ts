@@ -1,5 +1,5 @@
 /** @module-tag slow */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { fromPromise, raise, sendTo } from 'xstate';
 import {
@@ -124,7 +124,7 @@ it.each([
   'a %s machine behaves the same below other machines (sleepAfterMs %i)',
   async (kind, sleepAfterMs) => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         sketches,
         steps,
         levels,

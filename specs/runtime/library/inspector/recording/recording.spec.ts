@@ -1,6 +1,6 @@
 /** What is written down of a tree, and that it can be looked at later. */
 import { assign, setup } from 'xstate';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { codeOf } from '../../../../../machines/kernel/coded-error.ts';
 import { startTestTree } from '../../../../../runtime/library/testing/index.ts';
@@ -126,7 +126,7 @@ describe('readRecording', () => {
     const text = await doorOpens();
     const change = fc.tuple(fc.nat(text.length - 1), fc.string({ maxLength: 3 }), fc.nat(3));
     await fc.assert(
-      fc.asyncProperty(fc.array(change, { maxLength: 3 }), async (changes) => {
+      fc.property(fc.array(change, { maxLength: 3 }), async (changes) => {
         let changed = text;
         for (const [at, put, cut] of changes)
           changed = changed.slice(0, at) + put + changed.slice(at + cut);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   PAGES,
@@ -43,7 +43,7 @@ describe('routeOf', () => {
     },
   );
 
-  it('reads back every address that hashOf writes', () => {
+  it('reads back every address that hashOf writes', async () => {
     const part = fc.string({ minLength: 1 }).filter((text) => !text.includes('/'));
     const route = fc.record({
       page: fc.constantFrom(...PAGES),
@@ -55,7 +55,7 @@ describe('routeOf', () => {
       pins: fc.uniqueArray(part, { maxLength: PINS_MAX }),
       recording: fc.option(part),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(route, (one) => {
         expect(routeOf(hashOf(one))).toEqual(one);
       }),
