@@ -90,7 +90,8 @@ export const rangeName = (app: string): string => `range of ${app}`;
 
 /**
  * Tells the earlier deployments and adjustments which values `by` has changed. The steps of a project are not news
- * to any. Without `by`, all requests are earlier.
+ * to any. Without `by`, all requests are earlier. A later project is told of variables too, because it may have read
+ * the former values, and would put them back in its undo.
  */
 export function afterAdjustment(
   all: readonly OpenRequest[],
@@ -100,9 +101,14 @@ export function afterAdjustment(
   const isOfProject = all.some(({ id, kind }) => id === by?.stepOf && kind === 'project');
   if (isOfProject || names.length === 0) return all;
   const earlier = by ? earlierThan(all, by) : all;
+  const variables = names.filter((name) => !name.startsWith(rangeName('')));
+  const newsFor = (one: OpenRequest): readonly string[] => {
+    if (!earlier.includes(one)) return one.kind === 'project' ? variables : [];
+    return FATES[one.kind].version || one.kind === 'adjustment' ? names : [];
+  };
   return all.map((one) =>
-    (FATES[one.kind].version || one.kind === 'adjustment') && earlier.includes(one)
-      ? { ...one, adjusted: [...new Set([...(one.adjusted ?? []), ...names])] }
+    newsFor(one).length > 0
+      ? { ...one, adjusted: [...new Set([...(one.adjusted ?? []), ...newsFor(one)])] }
       : one,
   );
 }
