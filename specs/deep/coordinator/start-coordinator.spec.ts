@@ -2,6 +2,7 @@ import { COORDINATOR_IDENTITY } from '../../../machines/coordinator/identities.t
 import { X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
+import nacl from 'tweetnacl';
 import { describe, expect, it } from 'vitest';
 import { createValidator } from '../../../runtime/coordinator/attest/validator.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
@@ -382,8 +383,7 @@ describe('NewMeshCert', () => {
       await expect(attesting(one, { aheadMs })).rejects.toMatchObject(
         refused('MESH_ERR_ATTEST_CLOCK'),
       );
-    const secretKey = new Uint8Array(64).fill(7);
-    const key = { publicKey: new Uint8Array(32).fill(9), secretKey };
+    const key = nacl.sign.keyPair();
     await expect(attesting(one, { key })).rejects.toMatchObject({
       code: 'MESH_ERR_TRANSPORT_PEER_REFUSED',
     });

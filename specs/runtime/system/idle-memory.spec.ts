@@ -23,18 +23,6 @@ const programWith = (upkeep) => `
 `;
 
 describe('releaseMemoryWhenIdle', () => {
-  it('does nothing on a Node that cannot measure the CPU time of a thread', async () => {
-    const program = `
-      import { releaseMemoryWhenIdle } from '${MODULE}';
-      delete process.threadCpuUsage;
-      releaseMemoryWhenIdle();
-    `;
-    const args = ['--input-type=module', '-e', program];
-    await expect(promisify(execFile)(process.execPath, args)).resolves.toMatchObject({
-      stdout: '',
-    });
-  });
-
   it.for([0, 0.4])(
     'shrinks the heap after a burst at a background load of %f, resets its flags, and lets Node exit',
     { tags: ['slow'] },

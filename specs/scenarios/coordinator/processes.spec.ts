@@ -218,7 +218,10 @@ describe('third-party clients', () => {
     const [one] = all.members as [CoordinatorProcess];
     const { rootCaCert, transitionHash } = await setManifestAs(one, manifestFor(all.nodeKeys));
     const trust = credentials.createSsl(Buffer.from(pemOf(rootCaCert)));
-    const client = new Client(`127.0.0.1:${one.port}`, trust);
+    // grpc-js would pass an IP address as the TLS server name, which Node refuses.
+    const client = new Client(`127.0.0.1:${one.port}`, trust, {
+      'grpc.ssl_target_name_override': 'coordinator',
+    });
     const { getManifests } = UserAPI.method;
     const answer = await new Promise<Buffer>((resolve, reject) => {
       client.makeUnaryRequest(
