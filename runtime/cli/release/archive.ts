@@ -374,7 +374,7 @@ export async function nodeFor(platform: Platform): Promise<NodeFiles> {
  */
 function isPortable(): boolean {
   const isShared = Object.entries(process.config.variables).some(
-    ([name, value]) => name.startsWith('node_shared') && Boolean(value),
+    ([name, value]) => name.startsWith('node_shared') && value === true,
   );
   if (isShared) return false;
   const needed = readFileSync(process.execPath, 'latin1').matchAll(/GLIBC_2\.(\d+)/g);

@@ -1,7 +1,7 @@
 /** @module-tag slow */
-import { existsSync } from 'node:fs';
+import { existsSync, realpathSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { releaseFiles } from '../../../../runtime/cli/release/archive.ts';
+import { nodeFor, releaseFiles } from '../../../../runtime/cli/release/archive.ts';
 
 describe('releaseFiles', () => {
   it.each(['linux-x64', 'linux-arm64'] as const)(
@@ -34,4 +34,9 @@ describe('releaseFiles', () => {
     const missing = files.filter(({ from }) => typeof from === 'string' && !existsSync(from));
     expect(missing).toEqual([]);
   });
+});
+
+it('a release for this platform takes the running Node, so that it needs no registry', async () => {
+  await using node = await nodeFor(`linux-${process.arch}`);
+  expect(node.files[0].from).toBe(realpathSync(process.execPath));
 });
