@@ -105,8 +105,8 @@ describe('a Mac and a server', needsSshd, () => {
       const shell = programOnPath(name);
       skip(shell === undefined, `${name} is missing (apt-get install ${name})`);
       loginWith(shell);
-      const { stdout } = await type('exec', 'shop', '--', 'printf', '<%s>', ...AWKWARD);
-      expect(stdout).toBe(AWKWARD.map((one) => `<${one}>`).join(''));
+      const { stdout, stderr } = await type('exec', 'shop', '--', 'printf', '<%s>', ...AWKWARD);
+      expect(stdout, stderr).toBe(AWKWARD.map((one) => `<${one}>`).join(''));
       // Without --json, the command is quoted for the shell instead of marked.
       await type('env', 'set', name, `A=${AWKWARD.join()}`);
       expect((await type('env', 'ls', name, '--json')).stdout).toContain(

@@ -59,7 +59,7 @@ type Outcome = 'ended' | 'broken' | Refusal;
 
 const warnOfBuffering = (url: string): void =>
   console.warn(
-    `The event stream of ${url.split('?')[0]} stays silent although polls work, so the actor is polled. Turn off response buffering for this URL in your proxies and middleware.`,
+    `The event stream of ${url.split('?')[0]} is silent, so the actor is polled. Turn off response buffering in your proxies and middleware.`,
   );
 
 export class Feed implements Follower {
