@@ -89,9 +89,9 @@ export function afterDecision(
 export const rangeName = (app: string): string => `range of ${app}`;
 
 /**
- * Tells the earlier deployments and adjustments which values `by` has changed. The steps of a project are not news
- * to any. Without `by`, all requests are earlier. A later project is told of variables too, because it may have read
- * the former values, and would put them back in its undo.
+ * Records the values that `by` has changed in the earlier deployments and adjustments, unless `by` is a step of a
+ * project. Without `by`, all requests are earlier. Changed variables are also recorded in later projects, whose undo
+ * would otherwise restore the former values.
  */
 export function afterAdjustment(
   all: readonly OpenRequest[],
@@ -102,13 +102,13 @@ export function afterAdjustment(
   if (isOfProject || names.length === 0) return all;
   const earlier = by ? earlierThan(all, by) : all;
   const variables = names.filter((name) => !name.startsWith(rangeName('')));
-  const newsFor = (one: OpenRequest): readonly string[] => {
+  const namesFor = (one: OpenRequest): readonly string[] => {
     if (!earlier.includes(one)) return one.kind === 'project' ? variables : [];
     return FATES[one.kind].version || one.kind === 'adjustment' ? names : [];
   };
   return all.map((one) =>
-    newsFor(one).length > 0
-      ? { ...one, adjusted: [...new Set([...(one.adjusted ?? []), ...newsFor(one)])] }
+    namesFor(one).length > 0
+      ? { ...one, adjusted: [...new Set([...(one.adjusted ?? []), ...namesFor(one)])] }
       : one,
   );
 }
