@@ -51,6 +51,7 @@ const PINNED = [
   [410_501, 'a start after a stop waits for the import'],
   [410_610, 'a new version replaces a scale to zero'],
   [410_947, 'a failed apply takes back the count of a worker that it has created'],
+  [411_168, 'a slow removal of a secret succeeds if a later one overtakes it'],
   [420_320, 'a scale during the undo of an apply keeps a stopped app started'],
   [430_616, 'an apply takes back its other apps if a rollback replaces its undo'],
   [430_700, 'the undo of an apply keeps a restart of the worker'],

@@ -194,12 +194,16 @@ const unfinishedAt = (call, calls) =>
 function afterSuccess(state, call, calls) {
   const next = EFFECTS[call.name](state, call);
   // A variable can be removed until the deployment that drops it has been published.
+  const dropsIt = (other) =>
+    isDeployment(other) && (overlaps(other, call) || other.outcome === 'unknown');
+  // A slow removal is in effect if a later one has overtaken it.
+  const overtakes = (other) =>
+    other.name === call.name &&
+    other.outcome === 'succeeded' &&
+    isEarlier(call, other) &&
+    overlaps(other, call);
   if (!next && call.name.startsWith('env rm'))
-    return [
-      calls.some(
-        (other) => isDeployment(other) && (overlaps(other, call) || other.outcome === 'unknown'),
-      ) && state,
-    ];
+    return [(calls.some(dropsIt) || calls.some(overtakes)) && state];
   // An app can be stopped until its removal has ended.
   if (
     !next &&
