@@ -33,7 +33,7 @@ export interface GroupUpdate extends Linked {
   readonly subjects: readonly string[];
   /** The member on an earlier release whose message or files the author restates. */
   readonly restates?: string | undefined;
-  /** For `adopt`: the generation of the group's key. */
+  /** For `adopt`, the generation of the group's key. For a restated removal, that of the key whose list lacks the subjects. */
   readonly generation?: number | undefined;
 }
 
@@ -98,6 +98,21 @@ export function groupStateOf<Update extends GroupUpdate>(
   const precedes = (update: Update, removal: Fact<Update>): boolean =>
     copiesOf(removal).some((copy) => knew(copy.update, update));
 
+  const roots = all.filter(isRoot);
+  const omits = ({ subjects }: Update, key: string): boolean =>
+    !subjects.some((listed) => step() && identityOf(listed) === identityOf(key));
+  /** A member that took a list before its upgrade has no copy of the removal, but its root has the result. */
+  const answers = (seat: Update, removal: Fact<Update>): boolean =>
+    follows(seat, removal) ||
+    roots.some(
+      (root) =>
+        step() &&
+        (root.generation ?? 0) >= (removal.update.generation ?? Infinity) &&
+        knew(seat, root) &&
+        omits(root, removal.key) &&
+        !precedes(seat, removal),
+    );
+
   /** An invitation that knew of a move names the former key on purpose, as after a restore. */
   const movesSince = (seat: Fact<Update>, key: string) =>
     (moves.get(key) ?? []).filter(({ update }) => !knew(seat.update, update));
@@ -109,21 +124,18 @@ export function groupStateOf<Update extends GroupUpdate>(
     seatsOf(key).some(
       (seat) =>
         knew(update, seat.update) &&
-        removalsOf(key).every((one) => follows(seat.update, one) || precedes(update, one)) &&
+        removalsOf(key).every((one) => answers(seat.update, one) || precedes(update, one)) &&
         // A restored peer announces a move again, and one announcement that knew is enough.
         movesSince(seat, key).every((move, _, twins) =>
           twins.some((twin) => knew(twin.update, update) && twin.key === move.key),
         ),
     );
-  const roots = all.filter(isRoot);
   /** 0.4.0 keeps no record of an exclusion, other than a newer key whose list lacks the member. */
   const isOutdated = ({ update, key }: Fact<Update>): boolean =>
     removalsOf(key).length === 0 &&
     roots.some(
-      ({ generation = 0, subjects }) =>
-        step() &&
-        generation > (update.generation ?? Infinity) &&
-        !subjects.some((listed) => step() && identityOf(listed) === identityOf(key)),
+      (root) =>
+        step() && (root.generation ?? 0) > (update.generation ?? Infinity) && omits(root, key),
     );
   for (const seat of factsOf('create', 'adopt', 'invite')) {
     const { update, key } = seat;
@@ -150,7 +162,7 @@ export function groupStateOf<Update extends GroupUpdate>(
   const listedKeys = new Map<string, string>();
   const leavers = new Set<string>();
   const missed = (seat: Fact<Update>) =>
-    removalsOf(seat.key).filter((removal) => !follows(seat.update, removal));
+    removalsOf(seat.key).filter((removal) => !answers(seat.update, removal));
   // Everybody but the founder enters a created group by an invitation. An invitee's own `adopt` does not repair a void one.
   const isCreated = roots.some(({ type }) => type === 'create');
   const invitees = new Set(isCreated ? factsOf('invite').map(({ key }) => identityOf(key)) : []);

@@ -184,12 +184,10 @@ export class OutagePeer {
     tree.onReport((report) => {
       if (report.type === 'crash') warn('crashed', JSON.stringify(report).slice(0, 400));
     });
-    const api = (this.api = createPeerApi(parts));
+    this.api = createPeerApi(parts);
     void tree
       .start()
-      .then(() =>
-        catchUpAfterRestore(parts, { clock, tree, root: 'gossip', inboxes: [relay] }, api),
-      );
+      .then(() => catchUpAfterRestore(parts, { clock, tree, root: 'gossip', inboxes: [relay] }));
     const ignore = async (): Promise<void> => undefined;
     followGroups(parts, ignore, (error) => warn('failed to update a group', error));
     const follow = async (read: MessageView[], isContact: boolean): Promise<void> => {

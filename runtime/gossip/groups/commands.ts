@@ -281,7 +281,7 @@ async function invitedDraft(
     .filter((log) => log.status === 'left' || logs.includes(log))
     .findLast((log) => ownKeyIn(own, stateOf(log)) === undefined);
   if (former && newest?.isSigned !== false) {
-    // An inviter that is killed after its commit sends the updates without a text.
+    // The updates can arrive without the inviter's text, such as from another member.
     const other = logsOf().findLast(hasSeat);
     if (other) return new GroupDraft(parts, other);
     throw refused(whyOut(parts, former));

@@ -11,8 +11,10 @@ import {
   writeGroup,
   type Invitation,
 } from '../peer/groups.ts';
+import type { SendRequest } from '../peer/peer-control.ts';
 import type { RowParts } from '../peer/rows.ts';
 import type { GroupLog } from '../store/group-store.ts';
+import type { OwnMessage } from '../store/user-data.ts';
 import { currentSecretOf, filesOf, generationIn, ownKeyIn, stateOf, type State } from './log.ts';
 import { newlyReadable, owedMessages, releaseWithheld, sendOwed, showAgain } from './reading.ts';
 import {
@@ -29,8 +31,8 @@ import {
 } from './wire.ts';
 
 export interface GroupParts extends RowParts {
-  /** Sends an encrypted direct message. */
-  readonly sendDirect: (peerId: string, text: string) => Promise<unknown>;
+  /** Prepares an encrypted direct message for the store. */
+  readonly sealDirect: (request: SendRequest) => Promise<OwnMessage>;
 }
 
 /** An answer that anyone can trigger is sent at most once in this time, while the group is unchanged. */
@@ -233,8 +235,8 @@ export class GroupDraft {
     this.#seal(key, { kind: 'notice', heads: [], invitations, updates, secrets: [] });
   }
 
-  /** Stores the updates and their mail in one transaction, and then applies their effects. */
-  async commit(removed: readonly string[] = []): Promise<void> {
+  /** Stores the updates and their mail in one transaction, and then applies their effects. Returns the texts' IDs. */
+  async commit(removed: readonly string[] = []): Promise<string[]> {
     const { parts } = this;
     const { store, own, paths } = parts;
     this.announceMoves();
@@ -255,26 +257,39 @@ export class GroupDraft {
 
     // This comes first, so that after a crash the members still count as new.
     await sendOwed(parts, log, owed);
-    if (isNew || isChanged || this.#envelopes.length > 0)
-      await store.commitGroup({
-        log: log.updates.length > 0 ? { ...log, isWritten } : undefined,
-        mail: this.#envelopes,
-        withheld: found.withheld,
-        removed,
-      });
+    const change = {
+      log: log.updates.length > 0 ? { ...log, isWritten } : undefined,
+      mail: this.#envelopes,
+      texts: await this.#sealTexts(),
+      withheld: found.withheld,
+      removed,
+    };
+    const hasMail = change.mail.length + change.texts.length > 0;
+    const published = isNew || isChanged || hasMail ? await store.commitGroup(change) : [];
 
     if (!isWritten) {
       if (files) await writeGroup(paths.groups, files);
       else removeGroup(paths.groups, log.name);
       await store.commitGroup({ log: { ...log, isWritten: true } });
     }
+    await showAgain(parts, found.shown);
+    if (isNew && log.status === 'joined') await releaseWithheld(parts, log);
+
+    return published.map((result) => {
+      if (result.status === 'rejected') throw result.reason;
+      return result.value;
+    });
+  }
+
+  async #sealTexts(): Promise<OwnMessage[]> {
+    const { store, sealDirect } = this.parts;
+    const sealed = [];
     for (const [member, text] of this.#texts) {
       // The store does not know a member who is no contact and has never written.
       await store.addKey(memberId(member), member);
-      await parts.sendDirect(memberId(member), text);
+      sealed.push(await sealDirect({ to: memberId(member), text }));
     }
-    await showAgain(parts, found.shown);
-    if (isNew && log.status === 'joined') await releaseWithheld(parts, log);
+    return sealed;
   }
 
   #post(key: string, kind: GroupMessage['kind']): void {

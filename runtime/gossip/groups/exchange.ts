@@ -214,11 +214,20 @@ function isUndisputed(state: State, update: SignedUpdate): boolean {
   return !state.missingAt(leaves.map(({ id }) => id)).includes(update);
 }
 
-/** The IDs of this peer's valid invitations in a log, and in the logs that it has replaced. */
-function invitationsIn(own: OwnKeys, log: GroupLog): string[] {
+/** What a peer remembers of a log that it replaces, and of the logs before that one. */
+function recordOf(own: OwnKeys, log: GroupLog) {
   const seats = own.keys.flatMap(({ publicKey }) => stateOf(log).seatsOf(hexOf(publicKey)));
   const ids = seats.filter(({ type }) => type === 'invite').map(({ id }) => id);
-  return [...new Set([...(log.formerInvitations ?? []), ...ids])].slice(0, INVITATIONS_MAX);
+  const { members, standingOf } = stateOf(log);
+  return {
+    formerInvitations: [...new Set([...(log.formerInvitations ?? []), ...ids])].slice(
+      0,
+      INVITATIONS_MAX,
+    ),
+    formerMembers: log.formerInvitations?.length
+      ? (log.formerMembers ?? []).filter((key) => standingOf(key) === 'member')
+      : [...members.keys()].slice(0, MEMBERS_MAX),
+  };
 }
 
 /** Returns false if the message is invalid or exceeds a limit. `logs` has the joined groups first. */
@@ -343,22 +352,22 @@ async function take(
   }
 
   // Members take updates from any peer that shows its invitation. So a copy of the group that may lack an exclusion
-  // which this peer has heard of gets that invitation only from its author.
-  const replaced = isDropped && !isMember ? invitationsIn(own, log) : (log.formerInvitations ?? []);
+  // which this peer has heard of gets that invitation only from its author, or from a member that was not excluded.
+  const record = isDropped && !isMember ? recordOf(own, log) : undefined;
+  const { formerInvitations = [], formerMembers = [] } = record ?? log;
+  const isSender = (key: string) => after.identityOf(key) === after.identityOf(from);
   const held = new Set([
-    ...replaced,
-    ...logs.flatMap((other) => (other === same ? [] : invitationsIn(own, other))),
+    ...(formerMembers.some(isSender) ? [] : formerInvitations),
+    ...logs.flatMap((other) => (other === same ? [] : recordOf(own, other).formerInvitations)),
   ]);
-  const isMisplaced = ({ id, by }: SignedUpdate): boolean =>
-    held.has(id) && after.identityOf(by) !== after.identityOf(from);
+  const isMisplaced = ({ id, by }: SignedUpdate): boolean => held.has(id) && !isSender(by);
   if (!draft.isMember && (isDropped ? updates : news).some(isMisplaced)) return true;
 
   // A restored peer may know the sender only by a former key.
-  const isSender = (key: string) => after.identityOf(key) === after.identityOf(from);
   if ([from, ...after.named].some((key) => isSender(key) && contacts.has(memberId(key))))
     draft.set({ isFromStranger: false });
   // A stored log only grows, so a shorter one replaces it.
-  if (isDropped) draft.set({ id: randomUUID(), formerInvitations: replaced });
+  if (isDropped) draft.set({ id: randomUUID(), ...record });
   merge(draft, message, updates);
   // If a former member's invitation ends before the join, the peer is out again, and its list of groups says so.
   const isTaken = logs.some((one) => one.name === name && one.status === 'joined');

@@ -170,20 +170,22 @@ export async function greet(parts: GroupParts, everyMs: number): Promise<void> {
   });
 }
 
-/** Sends a `group/1` text without a key to the members of every group. */
+/** Sends a `group/1` text without a key to the members of every group. Returns the IDs of the messages. */
 export const sayToGroups = (
   parts: GroupParts,
   members: readonly string[],
   isWanted: (draft: GroupDraft) => boolean = () => true,
 ) =>
   inTurn(parts, async () => {
+    const ids = [];
     for (const files of groupsIn(parts.paths.groups)) {
       const log = files.members.length > 0 ? await joinedLog(parts, files.name) : undefined;
       const draft = log && new GroupDraft(parts, log);
       if (!draft || !isWanted(draft)) continue;
       draft.say(draft.others, { key: null, members: [...members] });
-      await draft.commit();
+      ids.push(...(await draft.commit()));
     }
+    return ids;
   });
 
 /**

@@ -6,7 +6,6 @@ import { INBOX_BATCH_MAX } from '../../../machines/gossip/session-limits.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import type { GroupParts } from '../groups/draft.ts';
 import { exclusionTest, sayToGroups } from '../groups/protocol.ts';
-import type { PeerApi } from './peer-control.ts';
 import type { RowParts } from './rows.ts';
 
 /** Members who are online answer within this time. The first answer may be an excluded member's. */
@@ -24,7 +23,6 @@ type Ports = Pick<GossipPorts, 'clock' | 'tree' | 'root' | 'inboxes'>;
 export async function catchUpAfterRestore(
   parts: GroupParts,
   ports: Ports,
-  api: Pick<PeerApi, 'send'>,
   signal?: AbortSignal,
 ): Promise<void> {
   const { store } = parts;
@@ -36,7 +34,7 @@ export async function catchUpAfterRestore(
   };
 
   try {
-    const requests = await askMembers(parts, api, restoredAtMs);
+    const requests = await askMembers(parts, restoredAtMs);
     // Without a relay, no message can leave anyway. The requests expire after a week.
     await waitWhile(async () => {
       const deliveries = await store.deliveries(requests);
@@ -57,19 +55,18 @@ export async function catchUpAfterRestore(
 }
 
 /** Returns the IDs of the requests. In a group of two, nobody could report an exclusion. */
-async function askMembers(parts: GroupParts, api: Pick<PeerApi, 'send'>, restoredAtMs: number) {
-  const ids: string[] = [];
-  const send = async (to: string, text: string): Promise<void> => {
-    const sent = await api.send({ to, text, id: hash('sha256', `${to} ${restoredAtMs} ${text}`) });
-    ids.push(sent.id);
-  };
+function askMembers(parts: GroupParts, restoredAtMs: number): Promise<string[]> {
+  const sealDirect: GroupParts['sealDirect'] = (request) =>
+    parts.sealDirect({
+      ...request,
+      id: hash('sha256', `${request.to} ${restoredAtMs} ${request.text}`),
+    });
   const { publicKey } = parts.own;
-  await sayToGroups(
-    { ...parts, sendDirect: send },
+  return sayToGroups(
+    { ...parts, sealDirect },
     [publicKey, publicKey],
     ({ state }) => state.named.length > 2,
   );
-  return ids;
 }
 
 /** A contact that is queried under a former key answers with its key change. */

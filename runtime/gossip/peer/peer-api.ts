@@ -19,7 +19,7 @@ import { SEALED_OVERHEAD_BYTES, sealDirect, sealGroup, toCurve25519 } from '../s
 import type { OwnKeys } from '../signer.ts';
 import type { GapStore } from '../store/gap-store.ts';
 import type { GroupStore } from '../store/group-store.ts';
-import type { UserDataStore } from '../store/user-data.ts';
+import type { OwnMessage, UserDataStore } from '../store/user-data.ts';
 import { MESSAGES_MAX, findAuthor, findMessage, findMessages, findPeer } from './find.ts';
 import { fillsAhead, placeKeyChange } from './gaps.ts';
 import { invitationIn, type Group } from './groups.ts';
@@ -42,17 +42,18 @@ export interface PeerApiParts {
 
 export const groupPartsOf = (parts: PeerApiParts): GroupParts => ({
   ...parts,
-  sendDirect: (to, text) => sendSealed(parts, { to, text }),
+  sealDirect: (request) => sealedMessage(parts, request),
 });
 
 /** Creates a peer's API. The caller must close the store. */
 export function createPeerApi(parts: PeerApiParts): PeerApi {
   const { store, own } = parts;
+  const publish = async (message: OwnMessage) => ({ id: await store.publish(message) });
   const send: PeerApi['send'] = (request) =>
     request.group === undefined
-      ? sendSealed(parts, request)
+      ? sealedMessage(parts, request).then(publish)
       : writeToGroup(groupPartsOf(parts), request.group, (group) =>
-          sendSealed(parts, request, group),
+          sealedMessage(parts, request, group).then(publish),
         );
   let changing: Promise<void> | undefined;
 
@@ -86,7 +87,7 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
     post: async (request) => {
       const body = bytesOf(request.text, BODY_BYTES_MAX);
       const to = { kind: 'public', recipientId: EVERYBODY } as const;
-      return publish(parts, request, to, () => body, await contactsOf(store));
+      return publish(await ownMessage(parts, request, to, () => body, await contactsOf(store)));
     },
     send,
     reply: async ({ id, ...request }) => {
@@ -154,12 +155,12 @@ async function resolveReplyTo(
   return { replyTo: envelope.header.message_id };
 }
 
-/** Sends an encrypted message to one peer, to one peer under a group's key, or to a whole group. */
-async function sendSealed(
+/** An encrypted message to one peer, to one peer under a group's key, or to a whole group. */
+async function sealedMessage(
   parts: PeerApiParts,
   request: SendRequest,
   group?: Group & { readonly key: Uint8Array },
-): Promise<{ readonly id: string }> {
+): Promise<OwnMessage> {
   const { store, own } = parts;
   const text = bytesOf(request.text, BODY_BYTES_MAX - SEALED_OVERHEAD_BYTES);
   // A note to self is stored but not sent.
@@ -174,26 +175,26 @@ async function sendSealed(
     group ? sealGroup(text, group.key) : sealDirect(text, directKeys(), at && positionBytes(at));
   const recipients = peerId === undefined ? (group?.members ?? []).map(memberId) : [peerId];
   const to = { kind: group ? 'group' : 'direct', recipientId: peerId ?? EVERYBODY } as const;
-  return publish(parts, request, to, seal, isNote ? [] : recipients);
+  return ownMessage(parts, request, to, seal, isNote ? [] : recipients);
 }
 
 const contactsOf = async (store: PeerStore): Promise<string[]> =>
   (await store.peers()).map(({ peerId }) => peerId);
 
-/** Signs, stores and queues a message in one transaction, unless its `id` has been used. */
-async function publish(
+/** A message that the store signs, stores and queues in one transaction, unless its `id` has been used. */
+async function ownMessage(
   parts: PeerApiParts,
   request: SendRequest,
   to: Pick<EnvelopeDraft, 'kind' | 'recipientId'>,
   bodyAt: (position?: Position) => Uint8Array,
   recipients: readonly string[],
-): Promise<{ readonly id: string }> {
-  const { store, own, clock } = parts;
+): Promise<OwnMessage> {
+  const { own, clock } = parts;
   const { id: key, text, isKept = false } = request;
   const reply = await resolveReplyTo(parts, request);
   const draft = { ...to, ...reply, ttlSeconds: lifetimeOf(request) };
   const digest = hash('sha256', JSON.stringify([to.kind, request.to, request.group, text]));
-  const id = await store.publish({
+  return {
     sign: (count, at) => {
       const flags = FILLS_GAPS + (own.keys.length > 1 ? AFTER_KEY_CHANGE : 0);
       const seq = at ? count + flags : count;
@@ -206,8 +207,7 @@ async function publish(
     isOrdered: to.kind === 'direct' && recipients.length > 0 && !invitationIn(text),
     isKept,
     ...(key && { request: { key, digest } }),
-  });
-  return { id };
+  };
 }
 
 async function infoOf(parts: PeerApiParts): Promise<PeerInfo> {

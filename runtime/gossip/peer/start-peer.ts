@@ -209,7 +209,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
     let ending: Promise<void> | undefined;
     const stopped = new AbortController();
     void peerHost.ended.then(() => stopped.abort());
-    const caughtUp = catchUpAfterRestore(groupParts, ports, api, stopped.signal).catch(
+    const caughtUp = catchUpAfterRestore(groupParts, ports, stopped.signal).catch(
       (error: unknown) => warn('catching up after a restore', error),
     );
     const tail: PeerControl['tail'] = (after, signal) =>

@@ -3,6 +3,7 @@ import { canonicalEnvelope, expiresAt, type Envelope } from '../../../machines/g
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import type { SignedUpdate } from '../groups/wire.ts';
 import { envelopeOf, octets, prefixOf, textIn } from './rows.ts';
+import type { OwnMessage } from './user-data.ts';
 
 /** Group messages that may wait, per author and in total. Further ones get no receipt either. */
 const WITHHELD_PER_AUTHOR_MAX = 256;
@@ -27,6 +28,8 @@ export interface GroupLog {
   readonly sent?: GroupLog['heads'];
   /** The IDs of this peer's invitations in the logs that this one has replaced. */
   readonly formerInvitations?: readonly string[];
+  /** The peers that were members in all of those logs. */
+  readonly formerMembers?: readonly string[];
   /** Parents first. Updates are only ever appended. */
   readonly updates: readonly SignedUpdate[];
 }
@@ -35,6 +38,8 @@ interface GroupCommit {
   readonly log?: GroupLog | undefined;
   /** Mail that does not fit into the outbox is left to the next greeting. */
   readonly mail?: readonly Envelope[];
+  /** The direct messages for members on earlier releases. */
+  readonly texts?: readonly OwnMessage[];
   /** Verified group messages that leave the feed, or never enter it. */
   readonly withheld?: readonly Envelope[];
   /** The IDs of messages that no longer wait, and of logs to delete. */
@@ -45,12 +50,18 @@ interface GroupCommit {
 export interface GroupStore {
   /** Oldest first. */
   groupLogs(): Promise<readonly GroupLog[]>;
-  /** One transaction. */
-  commitGroup(commit: GroupCommit): Promise<void>;
+  /** One transaction. Resolves to each text's ID or error, because a full outbox must not prevent an exclusion. */
+  commitGroup(commit: GroupCommit): Promise<PromiseSettledResult<string>[]>;
   withheldMessages(): Promise<readonly Envelope[]>;
 }
 
-export function groupStoreOf(db: GroupDatabase, enqueue: (mail: Envelope) => void): GroupStore {
+/** Both run inside a write. */
+interface Outbox {
+  readonly enqueue: (mail: Envelope) => void;
+  readonly publish: (message: OwnMessage) => string;
+}
+
+export function groupStoreOf(db: GroupDatabase, { enqueue, publish }: Outbox): GroupStore {
   let cached: Map<string, GroupLog> | undefined;
   const logs = (): Map<string, GroupLog> => (cached ??= readLogs(db));
 
@@ -69,15 +80,20 @@ export function groupStoreOf(db: GroupDatabase, enqueue: (mail: Envelope) => voi
 
   return {
     groupLogs: async () => db.read(() => [...logs().values()]),
-    commitGroup: ({ log, mail = [], withheld = [], released = [], removed = [] }) =>
-      db.write(() => {
+    async commitGroup({ log, mail = [], texts = [], withheld = [], released = [], removed = [] }) {
+      // The writes of one event loop turn share a transaction.
+      const written = db.write(() => {
         logs();
         if (log) save(log);
         for (const id of removed) remove(id);
         for (const envelope of mail) enqueue(envelope);
         for (const envelope of withheld) withhold(db, envelope);
         for (const id of released) db.run('DELETE FROM group_withheld WHERE id = ?', id);
-      }),
+      });
+      const published = Promise.allSettled(texts.map((text) => db.write(() => publish(text))));
+      await written;
+      return published;
+    },
     withheldMessages: async () =>
       db.read(() =>
         db

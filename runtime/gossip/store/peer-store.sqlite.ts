@@ -456,7 +456,10 @@ export async function openPeerStore(
     ...queriesOf(db, epoch.padStart(2 * EPOCH_BYTES, '0')),
     ...userDataOf(db),
     ...gapStoreOf(db, releaseHeld),
-    ...groupStoreOf(db, (mail) => enqueue(db, mail, [mail.header.recipient_id], notifyOutbox)),
+    ...groupStoreOf(db, {
+      enqueue: (mail) => enqueue(db, mail, [mail.header.recipient_id], notifyOutbox),
+      publish,
+    }),
     onFeed: (listener) => subscribe(feedListeners, listener),
     onOutgoing: (listener) => subscribe(outgoingListeners, listener),
     prune: (nowMs, limit) =>

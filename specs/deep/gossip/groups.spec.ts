@@ -74,6 +74,7 @@ it.each([
   ['a stale list does not exclude the new key of a member', 823_391],
   ["an invitation from a member's former key does not replace its new one", 826_191],
   ['an invitee accepts an inviter who was invited again after an exclusion', 826_458],
+  ['an invitation reunites the peers that 0.5.0 has left behind', 826_064],
 ])('%s', needs('an earlier release'), async (_, seed) => {
   expect(await faultsIn('mixed', seed, 1)).toEqual([]);
 });
@@ -89,6 +90,21 @@ it.each([
     "an excluded member sends no list to another member's invitee",
     825_270,
     'off bob; settle; invite bob ed; exclude ann cy; say bob; moment; say cy; moment; say ann; moment; settle; exclude bob ann; invite ann cy; upgrade bob',
+  ],
+  [
+    'the first text leaves together with the updates',
+    826_307,
+    'rotate ann; rekey cy; exclude cy ann; settle; say bob',
+  ],
+  [
+    'an exclusion that is killed after its commit reaches the earlier releases',
+    826_307,
+    'torn ann cy; settle; say bob',
+  ],
+  [
+    'an invitation answers a list that its author took before its upgrade',
+    827_367,
+    'invite ann di; upgrade bob; rotate cy; settle; upgrade ann; invite ann di',
   ],
   ['a rotation that crosses a leave is corrected', 825_587, 'settle; say cy; rotate bob; leave cy'],
   [

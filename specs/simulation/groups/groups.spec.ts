@@ -81,6 +81,11 @@ it.each([
     'say ann; invite ann ed; off bob; exclude bob ann; rekey ed; settle; invite bob ed; exclude ann bob; rotate cy',
   ],
   [
+    "a member repeats the invitation that an excluded member's copy has displaced",
+    710_190,
+    'say ann; invite ann ed; off bob; exclude bob ann; rekey ed; settle; invite bob ed; exclude ann bob; rotate cy',
+  ],
+  [
     'a peer that has left tells an inviter whom it had excluded',
     720_358,
     'exclude cy ann; exclude ann cy; settle; dismiss cy ann; invite ann cy',

@@ -469,6 +469,11 @@ export class Play {
 
     const before = String(world.members(member));
     const stranger = NAMES.findLast((name) => name !== outsider && isOut(name));
+    // Earlier releases leave peers behind that still list a member. An invitation reunites them with the group.
+    const side = (stranger && world.members(stranger)) ?? [];
+    const isBehind = (name: string) =>
+      side.some((one) => members.has(one)) && this.#facts.about(name, 'exclude').length === 0;
+    const reunited = side.filter(isBehind);
     await world.stop(outsider);
     if (!world.members(outsider)) await this.#restore(outsider);
     await this.#command('rotate', outsider);
@@ -513,7 +518,7 @@ export class Play {
     }
     // If the outsider's copy lists no member, the group has split, and the invitee stays on its side.
     if (world.members(stranger)?.some((name) => members.has(name)) === false) return;
-    const expected = String([...members, stranger].toSorted());
+    const expected = String([...new Set([...members, stranger, ...reunited])].toSorted());
     for (const name of members)
       if (String(world.members(name)) !== expected)
         this.#fail('final', `${stranger} carried the updates of ${outsider} to ${name}`);

@@ -180,8 +180,9 @@ export class World {
     const { store } = this.#peers[name];
     const { commitGroup } = store;
     store.commitGroup = async (change) => {
-      await commitGroup.call(store, change);
+      const published = await commitGroup.call(store, change);
       if (change.log?.isWritten === false) throw KILLED;
+      return published;
     };
     await act();
     store.commitGroup = commitGroup;

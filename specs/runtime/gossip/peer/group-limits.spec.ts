@@ -7,6 +7,7 @@ import {
   sealMessage,
   signUpdate,
 } from '../../../../runtime/gossip/groups/wire.ts';
+import { OUTBOX_MAX } from '../../../../runtime/gossip/store/peer-store.sqlite.ts';
 import { lossyWorld } from '../../../support/gossip/lossy-world.ts';
 
 /** Posts an invitation whose history has `count` further updates. */
@@ -115,6 +116,36 @@ describe('a member who does not answer', { tags: ['slow'] }, () => {
     ]);
   });
 });
+
+it(
+  'a full outbox does not prevent an exclusion, and the command says so',
+  { tags: ['slow'] },
+  async () => {
+    await using at = await lossyWorld('cy');
+    const [ann, bob] = at.peers;
+    await ann.api.group({ name: 'ops', change: 'create' });
+    for (const peer of ['bob', 'cy'])
+      await ann.api.addPeer({
+        name: peer,
+        publicKey: at.peers.find(({ name }) => name === peer).own.publicKey,
+      });
+    for (const peer of ['bob', 'cy']) await ann.api.group({ name: 'ops', change: 'invite', peer });
+    const { id } = await ann.api.send({ to: 'bob', text: 'hello' });
+    const [{ envelope }] = await ann.store.findMessages(id, 1);
+    const room = OUTBOX_MAX - (await ann.store.counts()).outbox;
+    await ann.store.addOutgoing(
+      envelope,
+      Array.from({ length: room }, (_, one) => one.toString(16).padStart(64, '0')),
+    );
+
+    await expect(
+      ann.api.group({ name: 'ops', change: 'rotate', peer: 'cy' }),
+    ).rejects.toMatchObject({ code: 'MESH_ERR_GOSSIP_OUTBOX_FULL' });
+    expect((await ann.api.info()).groups).toMatchObject([
+      { members: [{ peerId: bob.own.peerId }] },
+    ]);
+  },
+);
 
 describe('groupStateOf', () => {
   it('gives up after its limit of steps', () => {
