@@ -29,7 +29,7 @@ export const TREE_BINDINGS: Bindings = {
 interface PlainHost {
   readonly clock: VirtualClock;
   readonly actors: ReadonlyMap<string, AnyActorRef>;
-  onReply(answer: object): void;
+  onReply(request: string, answer: object): void;
 }
 
 function retryLoop({ attempts, backoff }, attempt: Attempt, clock: VirtualClock): AnyActorLogic {
@@ -58,6 +58,6 @@ function retryLoop({ attempts, backoff }, attempt: Attempt, clock: VirtualClock)
 
 export const plainBindings = (host: PlainHost): Bindings => ({
   actorAt: (_, path) => host.actors.get(path),
-  reply: (answer) => (args) => args.event.replyTo && host.onReply(answer(args)),
+  reply: (answer) => (args) => args.event.replyTo && host.onReply(args.event.replyTo, answer(args)),
   retried: (name, attempt) => retryLoop(CALLS[name], attempt, host.clock),
 });

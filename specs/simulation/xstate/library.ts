@@ -73,8 +73,6 @@ const start = (input) => ({
   given: input?.data,
 });
 
-const nameIn = (context, site: string): string => `${context.me}/${site}.${context.log.length}`;
-
 /** Enough rows to be stored in parts. */
 const rows = (length: number) =>
   Array.from({ length }, (_, id) => ({ id, text: 'row '.repeat(20) }));
@@ -83,6 +81,16 @@ function peek(ref: xstate.AnyActorRef | undefined): string | undefined {
   if (!ref) return undefined;
   const { status, value, context, output } = ref.getSnapshot();
   return `${status} ${show(value)} ${context?.log?.length} ${show(output)}`;
+}
+
+/** During the start there is no snapshot yet, and XState's development build throws. */
+function snapshotOf(self: xstate.AnyActorRef) {
+  try {
+    return self.getSnapshot();
+  } catch (error) {
+    if (error.message.includes('while the actor initializes itself')) return undefined;
+    throw error;
+  }
 }
 
 const query = (snapshot: Partial<xstate.AnyMachineSnapshot> | undefined) =>
@@ -104,9 +112,12 @@ const GUARDS = {
 const DELAYS = { short: 20, growing: ({ context }) => 10 + 5 * context.log.length };
 
 function actionsIn(world: World) {
+  const count = (): void => {
+    if (++world.transitions > TRANSITIONS_MAX) throw new Error('The program does not end.');
+  };
   const logEvent = (label: string, { context, event }) => {
     world.activity++;
-    if (++world.transitions > TRANSITIONS_MAX) throw new Error('The program does not end.');
+    count();
 
     const { type, data, output, error, snapshot, from } = event;
     const line = `${label} ${type} at ${world.elapsedMs()} ${show({ data, output, error, snapshot, from })}`;
@@ -115,6 +126,11 @@ function actionsIn(world: World) {
 
   return {
     record: (actor: string, effect: string) => world.record(actor, effect),
+    /** Names a new child. It throws in the parent, so it also ends a loop through the child's `onError`. */
+    nameIn(context, site: string): string {
+      count();
+      return `${context.me}/${site}.${context.log.length}`;
+    },
     /** A custom action. */
     note:
       (label: string) =>
@@ -147,13 +163,13 @@ export function evaluate(text: string, world: World, bindings: Bindings): Loaded
     Money,
     fail,
     keepResponse,
-    nameIn,
     peek,
     query,
     recursive,
     rows,
     setup,
     show,
+    snapshotOf,
     start,
     withLogging: loggingIn(world),
   };

@@ -32,6 +32,8 @@ export class PlainSubject implements Subject {
   readonly actors = new Map<string, AnyActor>();
   readonly #world: World;
   readonly #expectations: Expectations;
+  readonly #unanswered = new Set<string>();
+  #requestCount = 0;
   #microsteps = 0;
   #isInTwoStates = false;
 
@@ -64,12 +66,14 @@ export class PlainSubject implements Subject {
   }
 
   ask(event: EventObject): void {
-    this.send({ ...event, replyTo: 'script' });
+    const replyTo = `request ${this.#requestCount++}`;
+    this.#unanswered.add(replyTo);
+    this.send({ ...event, replyTo });
   }
 
   /** Only the first reply to a request counts. */
-  onReply(answer: object): void {
-    if (this.replies.length === 0) this.replies.push(show(answer));
+  onReply(request: string, answer: object): void {
+    if (this.#unanswered.delete(request)) this.replies.push(show(answer));
   }
 
   async read(path: string) {

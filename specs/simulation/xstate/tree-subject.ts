@@ -89,8 +89,11 @@ export class TreeSubject implements Subject {
     this.#process.isMuted = true;
     this.#world.isRestarting = isStored(this.#mode);
 
+    // XState never gets this event, so a loop in its actions must not use up the limit.
+    const { transitions } = this.#world;
     this.send({ type: 'crash' });
     await passTime(this, this.#world, 0);
+    this.#world.transitions = transitions;
 
     this.#process.isMuted = false;
     this.#world.isRestarting = false;

@@ -22,7 +22,7 @@ export class World {
   readonly reached = new Set<string>();
   /** Running work stops and starts again in a restart, as documented, so that is not recorded. */
   isRestarting = false;
-  /** The transitions that the machines have logged. */
+  /** The transitions that the machines have logged, and the children that they have named. */
   transitions = 0;
   /** Returns the virtual time since the start of the run. */
   elapsedMs = (): number => 0;

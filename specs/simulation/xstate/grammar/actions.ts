@@ -216,10 +216,10 @@ const OBSERVATIONS: Makers = {
     'assign({ keptState: ({ context }) => context.kept?.value && context.kept.matches(context.kept.value) })',
   ),
   countChildren: anyOf(
-    'assign({ childCount: ({ self }) => Object.values(self.getSnapshot()?.children ?? {}).filter(Boolean).length })',
+    'assign({ childCount: ({ self }) => Object.values(snapshotOf(self)?.children ?? {}).filter(Boolean).length })',
   ),
   snapshotQueries: anyOf(
-    'assign({ answers: ({ self }) => query(self.getSnapshot()) })',
+    'assign({ answers: ({ self }) => query(snapshotOf(self)) })',
     'assign({ answers: ({ event }) => query(event.snapshot) })',
   ),
   persistInAction: anyOf(
