@@ -16,8 +16,8 @@ import { decodeText, namesIn, type RowParts } from '../peer/rows.ts';
 import type { GroupLog } from '../store/group-store.ts';
 import { emptyLog, GroupDraft, type GroupParts } from './draft.ts';
 import { adopt, hasKeyOf, restate, restateLeaves, textIn, type Text } from './earlier-releases.ts';
-import { ownKeyIn, stateOf } from './log.ts';
-import { sealedMessages } from './reading.ts';
+import { ownKeyIn, stateOf, type State } from './log.ts';
+import { keyFinder, sealedMessages } from './reading.ts';
 import { inTurn, joinedLog, joinedLogs } from './turn.ts';
 import { bytesOfHex, memberId } from './wire.ts';
 
@@ -212,9 +212,13 @@ async function invitationsTo(parts: GroupParts, name: string) {
   const hidden = new Set((await store.rules()).map(({ peerId }) => peerId));
   const logs = (await store.groupLogs()).filter((log) => log.name === name);
   // An excluded member on an earlier release is not notified, and its next key looks like an invitation.
+  const find = await keyFinder(parts);
+  const isExcluded = ({ named, standingOf }: State, key: string): boolean => {
+    const standings = find(named, memberId(key)).map(standingOf);
+    return standings.includes('excluded') && !standings.includes('member');
+  };
   const isStaleIn = (status: GroupLog['status'], { from, isSigned }: Text): boolean =>
-    !isSigned &&
-    logs.some((log) => log.status === status && stateOf(log).standingOf(from) === 'excluded');
+    !isSigned && logs.some((log) => log.status === status && isExcluded(stateOf(log), from));
   const currentId = await currentIds(store);
   let found: Text[] = [];
   let hasSentLeave = false;

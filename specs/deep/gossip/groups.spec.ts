@@ -75,6 +75,7 @@ it.each([
   ["an invitation from a member's former key does not replace its new one", 826_191],
   ['an invitee accepts an inviter who was invited again after an exclusion', 826_458],
   ['an invitation reunites the peers that 0.5.0 has left behind', 826_064],
+  ["an excluded member's next key is no invitation after its key change", 828_003],
 ])('%s', needs('an earlier release'), async (_, seed) => {
   expect(await faultsIn('mixed', seed, 1)).toEqual([]);
 });
