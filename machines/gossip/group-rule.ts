@@ -33,7 +33,7 @@ export interface GroupUpdate extends Linked {
   readonly subjects: readonly string[];
   /** The member on an earlier release whose message or files the author restates. */
   readonly restates?: string | undefined;
-  /** For `adopt`, the generation of the group's key. For a restated removal, that of the key whose list lacks the subjects. */
+  /** For `adopt`: the generation of the group's key. */
   readonly generation?: number | undefined;
 }
 
@@ -98,19 +98,14 @@ export function groupStateOf<Update extends GroupUpdate>(
   const precedes = (update: Update, removal: Fact<Update>): boolean =>
     copiesOf(removal).some((copy) => knew(copy.update, update));
 
-  const roots = all.filter(isRoot);
-  const omits = ({ subjects }: Update, key: string): boolean =>
-    !subjects.some((listed) => step() && identityOf(listed) === identityOf(key));
-  /** A member that took a list before its upgrade has no copy of the removal, but its root has the result. */
+  const groupKeys = ofType('key');
+  const keysByHash = Map.groupBy(groupKeys, ({ subjects }) => subjects[0]);
+  const keysByParent = Map.groupBy(groupKeys, ({ by, parents }) => `${by} ${parents.join()}`);
+  /** A member that took a removal before its upgrade has no copy of it, but has the key that came with it. */
   const answers = (seat: Update, removal: Fact<Update>): boolean =>
     follows(seat, removal) ||
-    roots.some(
-      (root) =>
-        step() &&
-        (root.generation ?? 0) >= (removal.update.generation ?? Infinity) &&
-        knew(seat, root) &&
-        omits(root, removal.key) &&
-        !precedes(seat, removal),
+    (keysByParent.get(`${removal.update.by} ${removal.update.id}`) ?? []).some(({ subjects }) =>
+      keysByHash.get(subjects[0])?.some((copy) => knew(seat, copy)),
     );
 
   /** An invitation that knew of a move names the former key on purpose, as after a restore. */
@@ -130,12 +125,15 @@ export function groupStateOf<Update extends GroupUpdate>(
           twins.some((twin) => knew(twin.update, update) && twin.key === move.key),
         ),
     );
+  const roots = all.filter(isRoot);
   /** 0.4.0 keeps no record of an exclusion, other than a newer key whose list lacks the member. */
   const isOutdated = ({ update, key }: Fact<Update>): boolean =>
     removalsOf(key).length === 0 &&
     roots.some(
-      (root) =>
-        step() && (root.generation ?? 0) > (update.generation ?? Infinity) && omits(root, key),
+      ({ generation = 0, subjects }) =>
+        step() &&
+        generation > (update.generation ?? Infinity) &&
+        !subjects.some((listed) => step() && identityOf(listed) === identityOf(key)),
     );
   for (const seat of factsOf('create', 'adopt', 'invite')) {
     const { update, key } = seat;
@@ -194,7 +192,6 @@ export function groupStateOf<Update extends GroupUpdate>(
   };
 
   // Rule 3.
-  const groupKeys = ofType('key');
   const landmarks = ofType('create', 'adopt', 'move');
   const current = groupKeys.findLast(
     (update) =>

@@ -37,7 +37,7 @@ function whyOut({ own }: RowParts, log: GroupLog): string {
     (key) => !own.isOwn(memberId(key)) && state.standingOf(key) === 'excluded',
   );
   const split = mayBeSplit
-    ? ' If this peer has seen an exclusion of the inviter, ask another member, or use a new group name.'
+    ? ' This peer refuses an inviter whose exclusion it has seen. If no other member remains, use a new group name.'
     : '';
   return `${what}. Ask a member for a new invitation.${split}`;
 }
@@ -72,7 +72,7 @@ export const changeGroup = (parts: GroupParts, request: GroupRequest): Promise<G
     const isCopy = (other: GroupLog): boolean =>
       other.id !== draft.log.id &&
       roots.some(({ id }) => other.updates.some((one) => one.id === id));
-    await draft.commit((await parts.store.groupLogs()).filter(isCopy).map(({ id }) => id));
+    await draft.commitCommand((await parts.store.groupLogs()).filter(isCopy).map(({ id }) => id));
     return viewOf({ name, members: draft.others, error: null }, await namesIn(parts.store));
   });
 
@@ -153,7 +153,7 @@ const inviteFormerKey = (parts: GroupParts, name: string, key: string): Promise<
     if (draft?.state.standingOf(key) !== 'member') return;
     draft.issue('invite', [key]);
     draft.rotate();
-    await draft.commit();
+    await draft.commitCommand();
   });
 
 /** Repeating either command changes nothing, but another group with this name is a conflict. */
@@ -292,7 +292,7 @@ async function invitedDraft(
   }
   if (!newest)
     throw refused(
-      `This peer has not been invited to a group named ${name}. It needs a new invitation.`,
+      `This peer has not been invited to a group named ${name}. Run mesh sync to fetch a waiting invitation, or ask for a new invitation.`,
     );
 
   const others = [newest.from, ...newest.members].filter((key) => !own.isOwn(memberId(key)));

@@ -1,7 +1,7 @@
 /** A change to one group: new updates, the mail that reports them, and the files that follow from them. */
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Envelope } from '../../../machines/gossip/envelope.ts';
+import { gossipError } from '../../../machines/gossip/gossip-errors.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { PeerKey } from '../envelope-crypto.ts';
 import {
@@ -13,7 +13,7 @@ import {
 } from '../peer/groups.ts';
 import type { SendRequest } from '../peer/peer-control.ts';
 import type { RowParts } from '../peer/rows.ts';
-import type { GroupLog } from '../store/group-store.ts';
+import type { GroupLog, GroupMail } from '../store/group-store.ts';
 import type { OwnMessage } from '../store/user-data.ts';
 import { currentSecretOf, filesOf, generationIn, ownKeyIn, stateOf, type State } from './log.ts';
 import { newlyReadable, owedMessages, releaseWithheld, sendOwed, showAgain } from './reading.ts';
@@ -70,7 +70,7 @@ export class GroupDraft {
   readonly parts: GroupParts;
   readonly #before: GroupLog;
   readonly #mail = new Map<string, GroupMessage['kind']>();
-  readonly #envelopes: Envelope[] = [];
+  readonly #envelopes: GroupMail[] = [];
   readonly #texts: (readonly [to: string, text: string])[] = [];
 
   constructor(parts: GroupParts, log: GroupLog) {
@@ -235,8 +235,24 @@ export class GroupDraft {
     this.#seal(key, { kind: 'notice', heads: [], invitations, updates, secrets: [] });
   }
 
-  /** Stores the updates and their mail in one transaction, and then applies their effects. Returns the texts' IDs. */
-  async commit(removed: readonly string[] = []): Promise<string[]> {
+  /** Commits a user's command, and returns the IDs of its texts. Rejects if one of them cannot be queued. */
+  async commitCommand(removed?: readonly string[]): Promise<string[]> {
+    return (await this.commit(removed)).map((result) => {
+      if (result.status === 'fulfilled') return result.value;
+      if (codeOf(result.reason) !== 'MESH_ERR_GOSSIP_OUTBOX_FULL') throw result.reason;
+      throw gossipError(
+        'MESH_ERR_GOSSIP_OUTBOX_FULL',
+        `Cannot notify the members of the group ${this.log.name}: too many unsent messages. Any change to the group already applies at this peer.`,
+        { cause: result.reason },
+      );
+    });
+  }
+
+  /**
+   * Stores the updates and their mail in one transaction, and then applies their effects. A text that cannot be
+   * queued is only reported in the result. Its recipient asks again when it cannot read a message.
+   */
+  async commit(removed: readonly string[] = []): Promise<PromiseSettledResult<string>[]> {
     const { parts } = this;
     const { store, own, paths } = parts;
     this.announceMoves();
@@ -274,11 +290,7 @@ export class GroupDraft {
     }
     await showAgain(parts, found.shown);
     if (isNew && log.status === 'joined') await releaseWithheld(parts, log);
-
-    return published.map((result) => {
-      if (result.status === 'rejected') throw result.reason;
-      return result.value;
-    });
+    return published;
   }
 
   async #sealTexts(): Promise<OwnMessage[]> {
@@ -334,8 +346,12 @@ export class GroupDraft {
     const { roots } = this.state;
     const origin = roots.find(({ type }) => type === 'create')?.id;
     const message = { ...content, name: this.log.name, roots: roots.map(({ id }) => id), origin };
+    const isToMember = [this.#before, this.log].some(
+      (log) => log.status === 'joined' && stateOf(log).members.has(to),
+    );
     try {
-      this.#envelopes.push(...sealMessage(own, to, message, clock.now()));
+      for (const envelope of sealMessage(own, to, message, clock.now()))
+        this.#envelopes.push({ envelope, isToMember });
     } catch (error) {
       // Nobody can own an invalid key, and listing one must not block the group.
       if (codeOf(error) !== 'MESH_ERR_SEALED_KEY') throw error;

@@ -217,7 +217,7 @@ function restateKey(
     const identities = new Set(listed.map(state.identityOf));
     const omitted = draft.others.filter((key) => !identities.has(state.identityOf(key)));
     for (const [type, keys] of Map.groupBy(omitted, removalOf))
-      draft.issue(type, keys, { restates, generation: generationIn(secret) });
+      draft.issue(type, keys, { restates });
     draft.issue('key', [id]);
     draft.isListOwed ||= added.length + omitted.length > 0 && draft.hasRivalKey;
   } else if (isLeaked && !isKnown && isLatest) draft.rotate();

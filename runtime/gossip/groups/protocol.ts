@@ -183,7 +183,7 @@ export const sayToGroups = (
       const draft = log && new GroupDraft(parts, log);
       if (!draft || !isWanted(draft)) continue;
       draft.say(draft.others, { key: null, members: [...members] });
-      ids.push(...(await draft.commit()));
+      ids.push(...(await draft.commitCommand()));
     }
     return ids;
   });

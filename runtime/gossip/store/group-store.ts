@@ -34,10 +34,16 @@ export interface GroupLog {
   readonly updates: readonly SignedUpdate[];
 }
 
+export interface GroupMail {
+  readonly envelope: Envelope;
+  /** Anyone can cause the other mail, so that may fill only half of the outbox. */
+  readonly isToMember: boolean;
+}
+
 interface GroupCommit {
   readonly log?: GroupLog | undefined;
   /** Mail that does not fit into the outbox is left to the next greeting. */
-  readonly mail?: readonly Envelope[];
+  readonly mail?: readonly GroupMail[];
   /** The direct messages for members on earlier releases. */
   readonly texts?: readonly OwnMessage[];
   /** Verified group messages that leave the feed, or never enter it. */
@@ -57,7 +63,7 @@ export interface GroupStore {
 
 /** Both run inside a write. */
 interface Outbox {
-  readonly enqueue: (mail: Envelope) => void;
+  readonly enqueue: (mail: Envelope, isToMember: boolean) => void;
   readonly publish: (message: OwnMessage) => string;
 }
 
@@ -80,20 +86,16 @@ export function groupStoreOf(db: GroupDatabase, { enqueue, publish }: Outbox): G
 
   return {
     groupLogs: async () => db.read(() => [...logs().values()]),
-    async commitGroup({ log, mail = [], texts = [], withheld = [], released = [], removed = [] }) {
-      // The writes of one event loop turn share a transaction.
-      const written = db.write(() => {
+    commitGroup: ({ log, mail = [], texts = [], withheld = [], released = [], removed = [] }) =>
+      db.write(() => {
         logs();
         if (log) save(log);
         for (const id of removed) remove(id);
-        for (const envelope of mail) enqueue(envelope);
+        for (const { envelope, isToMember } of mail) enqueue(envelope, isToMember);
         for (const envelope of withheld) withhold(db, envelope);
         for (const id of released) db.run('DELETE FROM group_withheld WHERE id = ?', id);
-      });
-      const published = Promise.allSettled(texts.map((text) => db.write(() => publish(text))));
-      await written;
-      return published;
-    },
+        return texts.map((text) => db.attempt(() => publish(text)));
+      }),
     withheldMessages: async () =>
       db.read(() =>
         db

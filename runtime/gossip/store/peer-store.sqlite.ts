@@ -457,7 +457,14 @@ export async function openPeerStore(
     ...userDataOf(db),
     ...gapStoreOf(db, releaseHeld),
     ...groupStoreOf(db, {
-      enqueue: (mail) => enqueue(db, mail, [mail.header.recipient_id], notifyOutbox),
+      enqueue: (mail, isToMember) =>
+        enqueue(
+          db,
+          mail,
+          [mail.header.recipient_id],
+          notifyOutbox,
+          isToMember ? OUTBOX_MAX : undefined,
+        ),
       publish,
     }),
     onFeed: (listener) => subscribe(feedListeners, listener),
@@ -486,13 +493,18 @@ const full = (id: string, state = 'unsent'): CodedError =>
   gossipError('MESH_ERR_GOSSIP_OUTBOX_FULL', `Cannot queue ${id}: too many ${state} messages.`);
 
 /** Queues a message for all recipients, or returns false. Call it inside a write. */
-function enqueue(db: GroupDatabase, envelope: Envelope, to: readonly string[], wake: () => void) {
+function enqueue(
+  db: GroupDatabase,
+  envelope: Envelope,
+  to: readonly string[],
+  wake: () => void,
+  max = envelope.header.kind === 'meta' ? OUTBOX_MAX / 2 : OUTBOX_MAX,
+) {
   const { header } = envelope;
   const id = octets(header.message_id);
   const queued = 'SELECT 1 AS one FROM outbox WHERE id = ? AND recipient = ?';
   const fresh = to.map(octets).filter((recipient) => !db.get(queued, id, recipient));
   if (fresh.length === 0) return true;
-  const max = header.kind === 'meta' ? OUTBOX_MAX / 2 : OUTBOX_MAX;
   const excess = (): number => countOutgoing(db, 'waiting') + fresh.length - max;
   // The oldest posts make room. Their recipients fetch them with a sync instead.
   if (!isOptional(header) && excess() > 0) db.run(EVICT_POSTS, excess());

@@ -15,7 +15,7 @@ interface Job {
   readonly work: () => unknown;
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: unknown) => void;
-  outcome?: { readonly value: unknown } | { readonly error: unknown };
+  outcome?: PromiseSettledResult<unknown>;
 }
 
 /**
@@ -116,7 +116,7 @@ export class GroupDatabase extends Database {
     this.#afterCommit.length = 0;
     try {
       this.transaction(() => {
-        for (const job of group) this.#runJob(job);
+        for (const job of group) job.outcome = this.attempt(job.work);
       });
     } catch (error) {
       for (const { reject } of group) reject(error);
@@ -124,22 +124,24 @@ export class GroupDatabase extends Database {
     }
     for (const act of this.#afterCommit.splice(0)) act();
     for (const { outcome, resolve, reject } of group)
-      if (outcome !== undefined && 'error' in outcome) reject(outcome.error);
+      if (outcome?.status === 'rejected') reject(outcome.reason);
       else resolve(outcome?.value);
   }
 
-  /** A SQLite error fails the whole group. Any other error fails only this job. */
-  #runJob(job: Job): void {
+  /** Call this inside `write`. A SQLite error fails the whole group. Any other error undoes only `work`. */
+  attempt<Result>(work: () => Result): PromiseSettledResult<Result> {
+    let outcome: PromiseSettledResult<Result>;
     this.exec('SAVEPOINT job');
     const callbackCount = this.#afterCommit.length;
     try {
-      job.outcome = { value: job.work() };
+      outcome = { status: 'fulfilled', value: work() };
     } catch (error) {
       if (!this.isTransaction || sqliteCodeOf(error) !== undefined) throw error;
       this.exec('ROLLBACK TO job');
       this.#afterCommit.length = callbackCount;
-      job.outcome = { error };
+      outcome = { status: 'rejected', reason: error };
     }
     this.exec('RELEASE job');
+    return outcome;
   }
 }

@@ -49,11 +49,16 @@ it.each([
     ['ann', 'bob', 'cy'],
   ],
   [
+    'an invitation with a rival key that crosses an exclusion',
+    'off ann; invite bob di; settle; join di; rotate ann; upgrade ann; invite ann di; exclude cy di; settle; say bob; on ann; settle',
+    ['ann', 'cy'],
+  ],
+  [
     'an invitation after two keys of one generation',
     'rotate ann; rotate bob; settle; invite ann di; gather; rotate cy',
     ['cy'],
   ],
-])('%s drops nobody', needs('an earlier release'), async (_, text, earlier) => {
+])('%s breaks no rule', needs('an earlier release'), async (_, text, earlier) => {
   using code = openReleases();
   const steps = text.split('; ').map((step) => step.split(' '));
   const releases = Object.fromEntries(earlier.map((name) => [name, '0.5.0']));

@@ -47,37 +47,19 @@ describe('an invitation', () => {
   });
 });
 
-describe("a peer that an earlier release's list has left out", () => {
-  const update = (id, type, by, subjects, parents, more = {}) => ({
-    id,
-    type,
-    by,
-    subjects,
-    parents,
-    ...more,
-  });
-  const standingOf = (annsRoot, omissionKnew = []) =>
-    groupStateOf([
-      update('bob', 'adopt', 'bob', ['ann', 'bob', 'cy', 'di'], [], { generation: 1 }),
-      update('ann', 'adopt', 'ann', ['ann', 'bob', 'cy'], [], annsRoot),
-      update('again', 'invite', 'ann', ['di'], ['ann']),
-      update('end', 'exclude', 'bob', ['di'], ['bob', ...omissionKnew], {
-        restates: 'cy',
-        generation: 2,
-      }),
-    ]).standingOf('di');
+describe('an invitation by a member that has adopted the group', () => {
+  const standingOf = (adoptedKey: string) =>
+    stateOf(
+      'end exclude ann cy k1',
+      'k2 key ann second end',
+      'own adopt bob bob',
+      `k3 key bob ${adoptedKey} own`,
+      'again invite bob cy k3',
+    ).standingOf('cy');
 
-  it('is invited again by a member that had this list at its upgrade', () => {
-    expect(standingOf({ generation: 2 })).toBe('member');
-    expect(standingOf({ generation: 3 })).toBe('member');
-  });
-
-  it('stays out if the inviter had an older key, or still listed the peer', () => {
-    expect(standingOf({ generation: 1 })).toBe('excluded');
-    expect(standingOf({ generation: 2, subjects: ['ann', 'bob', 'cy', 'di'] })).toBe('excluded');
-  });
-
-  it('stays out if the list came after the invitation', () => {
-    expect(standingOf({ generation: 2 }, ['again'])).toBe('excluded');
+  it('answers a removal only if that member has the key that came with it', () => {
+    expect(standingOf('second')).toBe('member');
+    expect(standingOf('first')).toBe('excluded');
+    expect(standingOf('rival')).toBe('excluded');
   });
 });

@@ -470,7 +470,7 @@ export class Play {
     const before = String(world.members(member));
     const stranger = NAMES.findLast((name) => name !== outsider && isOut(name));
     // Earlier releases leave peers behind that still list a member. An invitation reunites them with the group.
-    const side = (stranger && world.members(stranger)) ?? [];
+    const side = (stranger && !this.#isAlwaysCurrent && world.members(stranger)) || [];
     const isBehind = (name: string) =>
       side.some((one) => members.has(one)) && this.#facts.about(name, 'exclude').length === 0;
     const reunited = side.filter(isBehind);

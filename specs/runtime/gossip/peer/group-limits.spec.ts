@@ -7,6 +7,7 @@ import {
   sealMessage,
   signUpdate,
 } from '../../../../runtime/gossip/groups/wire.ts';
+import { invitationText } from '../../../../runtime/gossip/peer/groups.ts';
 import { OUTBOX_MAX } from '../../../../runtime/gossip/store/peer-store.sqlite.ts';
 import { lossyWorld } from '../../../support/gossip/lossy-world.ts';
 
@@ -117,35 +118,58 @@ describe('a member who does not answer', { tags: ['slow'] }, () => {
   });
 });
 
-it(
-  'a full outbox does not prevent an exclusion, and the command says so',
-  { tags: ['slow'] },
-  async () => {
-    await using at = await lossyWorld('cy');
-    const [ann, bob] = at.peers;
-    await ann.api.group({ name: 'ops', change: 'create' });
-    for (const peer of ['bob', 'cy'])
-      await ann.api.addPeer({
-        name: peer,
-        publicKey: at.peers.find(({ name }) => name === peer).own.publicKey,
-      });
-    for (const peer of ['bob', 'cy']) await ann.api.group({ name: 'ops', change: 'invite', peer });
-    const { id } = await ann.api.send({ to: 'bob', text: 'hello' });
-    const [{ envelope }] = await ann.store.findMessages(id, 1);
-    const room = OUTBOX_MAX - (await ann.store.counts()).outbox;
-    await ann.store.addOutgoing(
-      envelope,
-      Array.from({ length: room }, (_, one) => one.toString(16).padStart(64, '0')),
-    );
+describe('an exclusion', { tags: ['slow'] }, () => {
+  const EXCLUSION = { name: 'ops', change: 'rotate', peer: 'cy' };
+  const memberCount = async ({ api }) => (await api.info()).groups[0].members.length;
 
-    await expect(
-      ann.api.group({ name: 'ops', change: 'rotate', peer: 'cy' }),
-    ).rejects.toMatchObject({ code: 'MESH_ERR_GOSSIP_OUTBOX_FULL' });
-    expect((await ann.api.info()).groups).toMatchObject([
-      { members: [{ peerId: bob.own.peerId }] },
+  /** Makes a group of three, and leaves messages in ann's outbox that are not due for days. */
+  async function withBacklog({ peers, clock, run }, count: number) {
+    const [ann, ...others] = peers;
+    await ann.api.group({ name: 'ops', change: 'create' });
+    for (const { name } of others)
+      await ann.api.group({ name: 'ops', change: 'invite', peer: name });
+    const { id: messageId } = await ann.api.send({ to: 'bob', text: 'hello' });
+    await run(peers);
+    for (const { api } of others) await api.group({ name: 'ops', change: 'join' });
+    await run(peers);
+
+    const [{ envelope }] = await ann.store.findMessages(messageId, 1);
+    const absent = Array.from({ length: count }, (_, at) => at.toString(16).padStart(64, '0'));
+    const retry = {
+      type: 'retry',
+      messageId,
+      dueAtMs: clock.now() + 5 * 86_400_000,
+      code: 'MESH_ERR_RELAY_INBOX_FULL',
+      reason: 'The inbox is full.',
+    };
+    await Promise.all([
+      ann.store.addOutgoing(envelope, absent),
+      ann.store.settleOutgoing(absent.map((recipient) => ({ ...retry, recipient }))),
     ]);
-  },
-);
+    return peers;
+  }
+
+  it('reaches the members past a backlog that leaves no room for other protocol messages', async () => {
+    await using at = await lossyWorld('cy');
+    const [ann, bob, cy] = await withBacklog(at, OUTBOX_MAX / 2);
+    await ann.api.group(EXCLUSION);
+    await at.run(at.peers);
+    expect([await memberCount(bob), await memberCount(cy)]).toEqual([1, 0]);
+  });
+
+  it("applies despite a full outbox and an earlier release's request, and the command fails", async () => {
+    await using at = await lossyWorld('cy');
+    const [ann, bob] = await withBacklog(at, OUTBOX_MAX);
+    const members = [bob.own.publicKey, bob.own.publicKey];
+    await bob.api.send({ to: 'ann', text: invitationText({ name: 'ops', key: null, members }) });
+    await at.run(at.peers);
+
+    await expect(ann.api.group(EXCLUSION)).rejects.toMatchObject({
+      code: 'MESH_ERR_GOSSIP_OUTBOX_FULL',
+    });
+    expect(await memberCount(ann)).toBe(1);
+  });
+});
 
 describe('groupStateOf', () => {
   it('gives up after its limit of steps', () => {
