@@ -31,6 +31,9 @@ const leaks = ({ uses, actual, expected }: Evidence): boolean =>
     isShorter(actual, expected)) ||
   count(expected, 'already exists') > count(actual, 'already exists');
 
+const isOrphansWork = ({ hasOrphans, fact, actual }: Evidence): boolean =>
+  hasOrphans === true && fact.startsWith('effects of main/') && actual === ABSENT;
+
 /** A call that never starts needs a warning. */
 function isManagedCall({ uses, actual, expected, warnings }: Evidence): boolean {
   const lacks = (word: string): boolean => count(expected, word) > count(actual, word);
@@ -51,7 +54,9 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'orphans-are-stopped': (found) =>
       found.fact === 'running'
         ? isShorter(found.actual, found.expected)
-        : (hasMore(found, ' ends') && !hasMore(found, ' starts')) || leaks(found),
+        : (hasMore(found, ' ends') && !hasMore(found, ' starts')) ||
+          leaks(found) ||
+          isOrphansWork(found),
     'calls-are-managed': isManagedCall,
   },
   stored: {
@@ -61,7 +66,10 @@ const PATTERNS: Readonly<Record<Layer, Record<string, (evidence: Evidence) => bo
     'displaced-child-is-listed': ({ fact }) => fact.endsWith('childCount'),
     'effect-is-not-seen-yet': ({ uses }) =>
       uses(...PEEKS) && uses(...REF_SEND_FEATURES, ...WORK_KINDS),
-    'work-sees-later-state': ({ uses }) => uses(...WORK_THAT_WATCHES, 'selfSendAfterAwait'),
+    // If the overtaking event throws, the work never starts, so the tree cannot warn of it.
+    'work-sees-later-state': ({ uses, kind }) =>
+      uses(...WORK_THAT_WATCHES, 'selfSendAfterAwait') ||
+      (kind === 'failed' && uses('snapshotsOfWork') && uses('burst') && uses('throwInAction')),
   },
   keyed: {
     'undefined-in-message': ({ uses }) => uses('patchUndefined'),

@@ -26,6 +26,8 @@ export interface Difference {
   readonly expected: string;
   readonly actual: string;
   readonly warnings: readonly string[];
+  /** XState has left an actor running after its parent has ended. */
+  readonly hasOrphans?: boolean;
 }
 
 export const ABSENT = 'nothing';
@@ -84,7 +86,8 @@ function compareStep(
 function firstDifference(expected: Trace, actual: Trace, mode: Mode): Difference | undefined {
   for (const [step, observation] of expected.entries()) {
     const found = compareStep(observation, actual[step], mode);
-    if (found) return { ...found, step, warnings: actual[step].warnings };
+    const { hasOrphans } = observation;
+    if (found) return { ...found, step, hasOrphans, warnings: actual[step].warnings };
   }
   return undefined;
 }

@@ -34,7 +34,7 @@ export interface LoadedProgram {
 }
 
 /** Ends a loop between machines. No program that is compared comes near this limit in XState. */
-const TRANSITIONS_MAX = 1000;
+export const TRANSITIONS_MAX = 1000;
 
 class Declined extends Error {}
 
@@ -79,7 +79,7 @@ const rows = (length: number) =>
 
 function peek(ref: xstate.AnyActorRef | undefined): string | undefined {
   if (!ref) return undefined;
-  const { status, value, context, output } = ref.getSnapshot();
+  const { status, value, context, output } = snapshotOf(ref);
   return `${status} ${show(value)} ${context?.log?.length} ${show(output)}`;
 }
 

@@ -2,7 +2,7 @@
 import { createActor, type AnyActor, type AnyMachineSnapshot, type EventObject } from 'xstate';
 import { VirtualClock } from '../../support/virtual-clock.ts';
 import { plainBindings } from './bindings.ts';
-import { evaluate, type LoadedProgram } from './library.ts';
+import { evaluate, TRANSITIONS_MAX, type LoadedProgram } from './library.ts';
 import { MAIN_PATH, PEER_PATH } from './peer.ts';
 import { START_TIMEOUT_MS, isReady } from './readiness.ts';
 import { show, showError } from './show.ts';
@@ -12,6 +12,8 @@ import type { World } from './world.ts';
 
 /** A program that needs more is taken to be endless, and is not compared. */
 const MICROSTEPS_MAX = 400;
+/** XState's `_processingStatus` between an actor's start and its stop. */
+const RUNNING = 1;
 
 /** What the manual promises beyond XState, and XState must therefore imitate. */
 export interface Expectations {
@@ -33,6 +35,7 @@ export class PlainSubject implements Subject {
   readonly #world: World;
   readonly #expectations: Expectations;
   readonly #unanswered = new Set<string>();
+  readonly #created: AnyActor[] = [];
   #requestCount = 0;
   #microsteps = 0;
   #isInTwoStates = false;
@@ -49,7 +52,12 @@ export class PlainSubject implements Subject {
 
   /** Some transitions to a history state leave XState itself in two states of one region. */
   get isInvalid(): boolean {
-    return this.isEndless || this.#isInTwoStates;
+    return this.isEndless || this.#world.transitions > TRANSITIONS_MAX || this.#isInTwoStates;
+  }
+
+  get hasOrphans(): boolean {
+    const isRunning = (actor) => actor._processingStatus === RUNNING;
+    return this.#created.some((one) => isRunning(one) && one._parent && !isRunning(one._parent));
   }
 
   async start(): Promise<void> {
@@ -115,7 +123,8 @@ export class PlainSubject implements Subject {
   }
 
   #startMain(): void {
-    const inspect = ({ type, snapshot }) => {
+    const inspect = ({ type, snapshot, actorRef }) => {
+      if (type === '@xstate.actor') this.#created.push(actorRef);
       if (type !== '@xstate.microstep') return;
       const parents = snapshot._nodes
         .map(({ parent }) => parent)

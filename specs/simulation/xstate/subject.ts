@@ -16,6 +16,8 @@ export interface Subject extends AsyncDisposable {
   readonly failure: string | undefined;
   /** Whether the top machine has ever satisfied `isReady`. */
   readonly hasBeenReady: boolean;
+  /** Whether XState has left an actor running after its parent has ended. */
+  readonly hasOrphans?: boolean;
   start(): Promise<void>;
   send(event: EventObject): void;
   ask(event: EventObject): void;

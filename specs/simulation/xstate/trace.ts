@@ -19,6 +19,7 @@ export interface Observation {
   readonly warnings: readonly string[];
   /** Whether the process may have been killed during the step. */
   readonly mayLoseEffects?: boolean;
+  readonly hasOrphans?: boolean;
 }
 
 export type Trace = readonly Observation[];
@@ -108,8 +109,8 @@ class Player {
 
   async #stop(): Promise<Observation> {
     await this.#subject.stop();
-    const { failure, warnings } = this.#subject;
-    return { facts: takeWorldFacts(this.#world), failure, warnings: [...warnings] };
+    const { failure, warnings, hasOrphans } = this.#subject;
+    return { facts: takeWorldFacts(this.#world), failure, warnings: [...warnings], hasOrphans };
   }
 
   #wait(ms: number): Promise<void> {
@@ -122,7 +123,7 @@ class Player {
   }
 
   async #observe(step: Step): Promise<Observation> {
-    const { failure, emitted, replies, program, hasBeenReady } = this.#subject;
+    const { failure, emitted, replies, program, hasBeenReady, hasOrphans } = this.#subject;
     const warnings = [...this.#subject.warnings];
     if (failure !== undefined) return { facts: {}, failure, warnings };
 
@@ -140,7 +141,7 @@ class Player {
     // As documented, a listener misses what is emitted during the start.
     if (step === FIRST_STEP) facts.emitted = '';
 
-    return { facts, warnings, mayLoseEffects: step.kill !== undefined };
+    return { facts, warnings, hasOrphans, mayLoseEffects: step.kill !== undefined };
   }
 }
 
