@@ -273,8 +273,8 @@ async function invitedDraft(
   const hasLeft = hasSentLeave || named.some(({ status }) => status === 'left');
   const hasSeat = (log: GroupLog): boolean => {
     const seat = stateOf(log).members.get(ownKeyIn(own, stateOf(log)) ?? '');
-    // A place on an adopted list does not invite a peer that has left.
-    if (seat?.type === 'adopt' && hasLeft && newest?.isSigned !== false) return false;
+    // A place on an adopted list is no invitation without a text, and after a leave only with an earlier release's.
+    if (seat?.type === 'adopt' && (!newest || (hasLeft && newest.isSigned))) return false;
     return seat !== undefined && !hidden.has(memberId(seat.by));
   };
   const logs = logsOf(newest);

@@ -162,8 +162,11 @@ function fromInvitation(own: OwnKeys, log: GroupLog, union: State, { heads }: Re
   );
   const rest = new Set(union.missingAt([...heads, ...vouching.map(({ id }) => id)]));
   const kept = new Set(union.missingAt([]).flatMap((one) => (rest.has(one) ? [] : one.id)));
+  // Earlier releases do not record who made an exclusion, so an excluded peer on an adopted list may have.
+  const isExcluded = (key: string) => theirs.standingOf(key) === 'excluded';
   for (const { id, type, by, subjects, parents } of rest) {
     if (!signers.has(by) || !parents.every((one) => kept.has(one))) continue;
+    if (type === 'adopt' && subjects.some(isExcluded)) continue;
     kept.add(id);
     if (type === 'invite' || type === 'move') for (const key of subjects) signers.add(key);
   }

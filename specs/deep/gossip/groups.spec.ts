@@ -81,6 +81,8 @@ it.each([
   ['an invitee accepts an inviter who was invited again after an exclusion', 826_458],
   ['an invitation reunites the peers that 0.5.0 has left behind', 826_064],
   ["an excluded member's next key is no invitation after its key change", 828_003],
+  ["an excluded member's invitee does not bring that member's exclusions along", 828_240],
+  ['a founder that has left does not join by an outdated list', 828_443],
 ])('%s', needs('an earlier release'), async (_, seed) => {
   expect(await faultsIn('mixed', seed, 1)).toEqual([]);
 });
