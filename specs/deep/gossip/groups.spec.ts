@@ -83,6 +83,8 @@ it.each([
   ["an excluded member's next key is no invitation after its key change", 828_003],
   ["an excluded member's invitee does not bring that member's exclusions along", 828_240],
   ['a founder that has left does not join by an outdated list', 828_443],
+  ['earlier releases hear of an invitation that has crossed a new key', 829_043],
+  ['an invitee on an earlier release gets the key that its invitation has crossed', 829_147],
 ])('%s', needs('an earlier release'), async (_, seed) => {
   expect(await faultsIn('mixed', seed, 1)).toEqual([]);
 });
