@@ -86,6 +86,11 @@ it.each([
     'say ann; invite ann ed; off bob; exclude bob ann; rekey ed; settle; invite bob ed; exclude ann bob; rotate cy',
   ],
   [
+    'an excluded invitee that refuses every inviter changes no list',
+    800_515,
+    'bounce cy bob; restore cy; exclude bob cy; off ann; exclude cy bob; invite cy di; rekey di; rekey di; side ed cy; settle; restore di; rekey di; invite cy ed; backup ed; exclude cy ed; settle',
+  ],
+  [
     'a peer that has left tells an inviter whom it had excluded',
     720_358,
     'exclude cy ann; exclude ann cy; settle; dismiss cy ann; invite ann cy',

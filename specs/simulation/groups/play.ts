@@ -508,9 +508,11 @@ export class Play {
     if (removals.some(({ verb }) => verb === 'leave' || this.#facts.unreliable.has(member)))
       if (await this.#command('invite', member, stranger)) await world.settle();
     if (await this.#join(stranger)) await world.settle();
-    // A removed peer cannot tell which of two peers was excluded first. It refuses the victim, so another member invites.
-    const isRefused = member === victim && removals.length > 0 && !world.members(stranger);
-    const other = [...members].find((name) => name !== victim);
+    // A removed peer cannot tell which of two peers was excluded first. It refuses the outsider's victims, so another member invites.
+    const isVictim = (name: string) =>
+      name === victim || this.#facts.about(name, 'exclude').some(({ by }) => by === outsider);
+    const isRefused = isVictim(member) && removals.length > 0 && !world.members(stranger);
+    const other = [...members].find((name) => !isVictim(name));
     if (isRefused && other) {
       await this.#command('invite', other, stranger, { isRedundant: true });
       await world.settle();
