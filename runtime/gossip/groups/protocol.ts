@@ -200,8 +200,12 @@ export function followGroups(
   const { store, own } = parts;
   let from: number | undefined;
   let isWaiting = false;
-  // A peer that needs only to join a group confirms its messages, too.
+  // A peer that needs only to join a group confirms its messages, too. An earlier release's invitation has no log.
   let invited: string[] = [];
+  const invitedKeys = async (): Promise<string[]> => {
+    const logs = (await store.groupLogs()).filter(({ status }) => status === 'invited');
+    return [...logs.flatMap(({ secrets }) => secrets.slice(-KEYS_MAX)), ...invited];
+  };
   let work = Promise.resolve();
 
   const follow = async (envelope: Envelope): Promise<void> => {
@@ -212,7 +216,7 @@ export function followGroups(
     }
     if (own.isOwn(envelope.header.sender_id)) return;
     const hasKey = await isReadable(parts, envelope);
-    if (!hasKey && opens(parts, invited, envelope)) await confirm(parts, [envelope]);
+    if (!hasKey && opens(parts, await invitedKeys(), envelope)) await confirm(parts, [envelope]);
     else if (!hasKey) await inTurn(parts, () => askForGroups(parts, envelope.header.sender_id));
     await inTurn(parts, () => compareWithAuthor(parts, envelope, hasKey));
   };

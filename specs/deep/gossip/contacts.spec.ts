@@ -42,6 +42,7 @@ describe('a peer and its contacts', () => {
     await at.alice.group({ name: 'ops', change: 'create' });
     for (const peer of ['Бо́б', 'carol'])
       await at.alice.group({ name: 'ops', change: 'invite', peer });
+    await at.hears(at.carol, '(shares the group ops)');
     await at.carol.stop();
     await at.alice.send({ group: 'ops', text: 'hello' });
     const progress = async () => progressOf(await at.hears(at.alice, 'hello'));
