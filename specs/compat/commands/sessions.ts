@@ -435,6 +435,7 @@ const keyed: Session = {
     ({ cwd, variables }) => writeFileSync(join(cwd, 'a.json'), variables.SHOWN ?? ''),
     'cluster repair shop/order/a a.json $DATABASE',
     ['cluster ls $DATABASE --suspended', { since: 'cluster pause' }],
+    ['cluster ls $DATABASE --failing', { since: 'journal backup' }],
     'cluster resume shop/order/a $DATABASE',
     'cluster retry shop/order/a $DATABASE',
     'cluster dead-letters shop/order/ab shop.sqlite',
