@@ -24,6 +24,8 @@ const TOOLS = new Set([
 ]);
 /** The markup of our pages is internal, so tests that drive a browser are too. */
 const BROWSER = 'playwright-core';
+/** The helpers in compat/ load the sources of other releases, so they count as internal. */
+const HELPER = /^specs\/(?!compat\/)/;
 const COMMAND = 'runtime/cli/main.ts';
 /** Compiles programs against the checkout that it is in. */
 const COMPILER = 'specs/support/types/compile.ts';
@@ -113,7 +115,7 @@ class Reducer {
     if (specifier.startsWith('mycelium-') || this.#linked.has(target)) module.usesProduct = true;
     if (!/^\..*\.ts$/.test(specifier) || this.#linked.has(target)) return;
 
-    const helper = target.startsWith('specs/') ? this.reduce(target) : undefined;
+    const helper = HELPER.test(target) ? this.reduce(target) : undefined;
     module.usesProduct ||= helper?.usesProduct;
     if (helper?.isWhole) return;
 
