@@ -109,9 +109,8 @@ describe('a Mac and a server', needsSshd, () => {
       expect(stdout, stderr).toBe(AWKWARD.map((one) => `<${one}>`).join(''));
       // Without --json, the command is quoted for the shell instead of marked.
       await type('env', 'set', name, `A=${AWKWARD.join()}`);
-      expect((await type('env', 'ls', name, '--json')).stdout).toContain(
-        JSON.stringify(AWKWARD.join()),
-      );
+      const listed = await type('env', 'ls', name, '--json');
+      expect(listed.stdout, listed.stderr).toContain(JSON.stringify(AWKWARD.join()));
     },
   );
 
@@ -126,7 +125,8 @@ describe('a Mac and a server', needsSshd, () => {
     const config = readFileSync(join(ssh.laptop, '.ssh/config'), 'utf8');
     const [, port] = /Port (\d+)/.exec(config) ?? [];
     ssh.configure(config.replace('Host server', 'Host 127.0.0.1').replace(/ +Port .*\n/, ''));
-    expect(await at(`127.0.0.1:${port}`)).toMatchObject({ exitCode: 0 });
+    const { exitCode, stderr } = await at(`127.0.0.1:${port}`);
+    expect(exitCode, stderr).toBe(0);
     expect(await at('127.0.0.1:70000')).toMatchObject({ exitCode: EXIT.usage });
   });
 
