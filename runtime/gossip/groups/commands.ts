@@ -1,5 +1,5 @@
 /** Group operations: create, invite, join, rotate the key, leave, and write. */
-import type { CodedError } from '../../../machines/kernel/coded-error.ts';
+import { codeOf, type CodedError } from '../../../machines/kernel/coded-error.ts';
 import { peerError } from '../errors.ts';
 import type { GroupView } from '../message-view.ts';
 import { currentIds, findAuthor } from '../peer/find.ts';
@@ -131,20 +131,29 @@ export async function replaceMember(
   { formerId, publicKey }: { readonly formerId: string; readonly publicKey: string },
   replaceContact: () => Promise<void>,
 ): Promise<void> {
+  // A change applies even if its texts cannot be queued, and a retry would not find the excluded key.
+  let unsent: unknown;
+  const goOn = (error: unknown): void => {
+    if (codeOf(error) !== 'MESH_ERR_GOSSIP_OUTBOX_FULL') throw error;
+    unsent ??= error;
+  };
   const groups = [];
   for (const { name, members } of groupsIn(parts.paths.groups)) {
     const listed = await memberKeysOf(parts, members, formerId);
     if (listed.length === 0) continue;
     const log = await inTurn(parts, () => joinedLog(parts, name));
     const isRestored = listed.some((key) => log && key === stateOf(log).listedKeyOf(publicKey));
-    if (!isRestored) await changeGroup(parts, { name, change: 'rotate', peer: formerId });
+    if (!isRestored)
+      await changeGroup(parts, { name, change: 'rotate', peer: formerId }).catch(goOn);
     groups.push({ name, isRestored });
   }
 
   await replaceContact();
   for (const { name, isRestored } of groups)
-    if (isRestored) await inviteFormerKey(parts, name, publicKey);
-    else await changeGroup(parts, { name, change: 'invite', peer: memberId(publicKey) });
+    if (isRestored) await inviteFormerKey(parts, name, publicKey).catch(goOn);
+    else
+      await changeGroup(parts, { name, change: 'invite', peer: memberId(publicKey) }).catch(goOn);
+  if (unsent) throw unsent;
 }
 
 const inviteFormerKey = (parts: GroupParts, name: string, key: string): Promise<void> =>

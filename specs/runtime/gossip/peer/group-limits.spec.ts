@@ -1,4 +1,5 @@
 /** What a group's updates can cost. */
+import nacl from 'tweetnacl';
 import { describe, expect, it } from 'vitest';
 import { groupStateOf } from '../../../../machines/gossip/group-rule.ts';
 import {
@@ -168,6 +169,20 @@ describe('an exclusion', { tags: ['slow'] }, () => {
       code: 'MESH_ERR_GOSSIP_OUTBOX_FULL',
     });
     expect(await memberCount(ann)).toBe(1);
+  });
+
+  it("of a lost key is followed by the new key's invitation despite a full outbox", async () => {
+    await using at = await lossyWorld('cy');
+    const [ann, bob] = await withBacklog(at, OUTBOX_MAX);
+    const publicKey = hexOf(nacl.sign.keyPair().publicKey);
+
+    await expect(ann.api.replacePeer({ who: 'cy', publicKey })).rejects.toMatchObject({
+      code: 'MESH_ERR_GOSSIP_OUTBOX_FULL',
+    });
+    const [{ updates }] = await ann.store.groupLogs();
+    expect(new Set(groupStateOf(updates).members.keys())).toEqual(
+      new Set([ann.own.publicKey, bob.own.publicKey, publicKey]),
+    );
   });
 });
 
