@@ -181,6 +181,14 @@ function swapBeside(all: readonly OpenRequest[], own: OpenRequest): OpenRequest 
 export const leavesStopped = (all: readonly OpenRequest[], own: OpenRequest): boolean =>
   own.fate === 'stopped' || swapBeside(all, own) !== undefined;
 
+/** Whether `request` keeps one of `others` from going on, or from starting its app. */
+export const isInTheWay = (
+  all: readonly OpenRequest[],
+  request: OpenRequest,
+  others: readonly OpenRequest[],
+): boolean =>
+  others.some((one) => blockerOf(all, one, false) === request || swapBeside(all, one) === request);
+
 /** An entry of `requests` in the status of an app. */
 export interface RequestView {
   /** The state in the `rollout` machine. `checking` includes the other short steps. */

@@ -87,6 +87,17 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
     expect(exitCode, all).toBe(0);
   });
 
+  it('keep their place while their server is cut off', async () => {
+    // A failed `apply` is undone, and a `run` succeeds.
+    const { exitCode, all } = await checkSeeds({ list: [300_034, 300_019], modes: ['partition'] });
+    expect(exitCode, all).toBe(0);
+  });
+
+  it('do not wait for the import of a lost server', async () => {
+    const { exitCode, all } = await checkExample('lost-import');
+    expect(exitCode, all).toBe(0);
+  });
+
   it.each(['lost-release', 'run-variables'])('explain themselves: %s', async (name) => {
     const { exitCode, all } = await checkExample(name);
     expect(exitCode, all).toBe(0);

@@ -61,13 +61,13 @@ export async function* followDeployment(
 
 /** A change that a stop has kept has succeeded, although its rollout was ended. */
 async function afterStop(
-  { fabric }: MeshParts,
+  mesh: MeshParts,
   { plan, deployments }: AppView,
   generation: number,
   progress: DeploymentProgress,
 ): Promise<DeploymentProgress> {
   const own = deployments.find((one) => one.generation === generation);
-  const requests = await fabric.requests(plan.ties?.partOf ?? plan.app);
+  const requests = await mesh.requests.inProgress(plan.ties?.partOf ?? plan.app);
   const isOpen = (kind: RequestKind): boolean => requests.some((one) => one.kind === kind);
   const swap = requests.find(({ kind, fate }) => kind === 'data' && fate === undefined);
   const last = swap && deployments.find(({ startedAtMs }) => startedAtMs < swap.sinceMs);

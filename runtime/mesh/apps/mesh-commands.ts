@@ -82,14 +82,16 @@ async function differingSecrets(mesh: MeshParts, { app, secrets = {} }: Configur
   });
 }
 
+const isOpen = (all: readonly OpenRequest[], request: string): boolean =>
+  all.some(({ id, fate }) => id === request && fate !== 'cancelled');
+
 async function stopApp({ fabric }: MeshParts, app: string, origin?: Origin): Promise<Plan> {
   const { request } = origin ?? {};
-  const isOpen = ({ id, fate }: OpenRequest): boolean => id === request && fate !== 'cancelled';
   if (request !== undefined) {
     // A process can be newer than the request of its app.
     const parent = (await fabric.plan(app))?.ties?.partOf ?? app;
     const open = [...(await fabric.requests(app)), ...(await fabric.requests(parent))];
-    if (!open.some(isOpen)) throw overtakenError(app);
+    if (!isOpen(open, request)) throw overtakenError(app);
   }
   // The unfinished version is the request's own: `apply` puts a stopped app back this way.
   return fabric.stopApp(
@@ -115,10 +117,9 @@ async function* openRequest(
   yield { id: request.id };
 
   // The caller must know this before it loses the connection, and the request with it.
-  const isCancelled = ({ id, fate }: OpenRequest) => id === request.id && fate === 'cancelled';
   for (const left = new Set(apps); !signal.aborted; await pause(mesh.clock, QUEUE_POLL_MS, signal))
     for (const app of left)
-      if ((await mesh.fabric.requests(app)).some(isCancelled)) {
+      if (!isOpen(await mesh.fabric.requests(app), request.id)) {
         left.delete(app);
         yield { id: request.id, isCancelled: true, app };
       }

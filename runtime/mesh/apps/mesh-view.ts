@@ -28,7 +28,7 @@ export const unknownApp = (app: string) =>
 
 /** The error for an app without a plan, which may be in the release command of its first deployment. */
 export async function missingApp(mesh: MeshParts, app: string): Promise<CodedError> {
-  const requests = (await mesh.fabric.requests(app)).map((one) => mesh.requests.viewOf(one));
+  const requests = (await mesh.requests.inProgress(app)).map((one) => mesh.requests.viewOf(one));
   const first = requests.find(({ version }) => version !== undefined);
   if (first === undefined) return unknownApp(app);
   return fabricError(
@@ -319,7 +319,7 @@ export async function appStatus(
   app: string,
   instances?: readonly InstanceView[],
 ): Promise<AppStatus> {
-  const requests = (await mesh.fabric.requests(app)).map((one) => mesh.requests.viewOf(one));
+  const requests = (await mesh.requests.inProgress(app)).map((one) => mesh.requests.viewOf(one));
   if (requests.length > 0 && (await mesh.fabric.plan(app)) === null)
     throw await missingApp(mesh, app);
   const rows = instances ?? (await instanceRows(mesh, { app }));

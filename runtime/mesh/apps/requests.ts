@@ -17,6 +17,7 @@ import type { Origin, Outcome, Reason } from '../../../machines/workload/plan.ts
 import {
   blockerOf,
   formatLost,
+  isInTheWay,
   requestView,
   type OpenRequest,
   type RequestKind,
@@ -140,6 +141,8 @@ export class Requests implements RequestPort {
     try {
       if (!(await fabric.openRequest(apps, { ...request, ...(stepOf && { stepOf }) })))
         throw overtakenError(apps.join(', '));
+      // An adjustment does not wait for a volume swap, so the next sweep would be too late for it.
+      await this.sweep(apps);
     } catch (error) {
       this.#open.delete(id);
       throw error;
@@ -208,13 +211,21 @@ export class Requests implements RequestPort {
     }
   }
 
-  async sweep(): Promise<void> {
+  async sweep(apps?: readonly string[]): Promise<void> {
     const { fabric, files } = this.#mesh();
-    for (const app of await fabric.appsWithRequests())
-      for (const request of await fabric.requests(app))
+    for (const app of apps ?? (await fabric.appsWithRequests())) {
+      const all = await fabric.requests(app);
+      for (const request of all)
         // The release command of the previous runtime may still be exiting.
-        if (this.#isAbandoned(request) && !(request.claim && files.isDeferring()))
+        if (this.#isAbandoned(request, all) && !(request.claim && files.isDeferring()))
           await fabric.closeRequest(app, request.id, INTERRUPTED);
+    }
+  }
+
+  /** The requests for an app, without those that only keep a place for a lost server. */
+  async inProgress(app: string): Promise<readonly OpenRequest[]> {
+    const all = await this.#mesh().fabric.requests(app);
+    return all.filter((one) => one.claim !== undefined || !this.isLost(one));
   }
 
   /** Whether no process is known to carry out the request. */
@@ -230,14 +241,19 @@ export class Requests implements RequestPort {
     return { ...requestView(request), ...(expires && { expires }) };
   }
 
-  #isAbandoned(request: OpenRequest): boolean {
+  /**
+   * A lost server may only be cut off, and then continues its commands. So its requests keep their
+   * places until a newer command replaces them, or has to wait for them.
+   */
+  #isAbandoned(request: OpenRequest, all: readonly OpenRequest[]): boolean {
     const { server: own, servers, clock } = this.#mesh();
-    const { server, claim, failure } = request;
+    const { server, claim, failure, fate } = request;
     if (!this.isLost(request)) return false;
-    if (server === own) return true;
-    if (claim === undefined || failure || !servers?.members.has(server)) return true;
-    // A lost server may still be running the release command.
-    return clock.now() > claim.sinceMs + CLAIM_MS;
+    if (server === own || failure || !servers?.members.has(server)) return true;
+    // It may still be running the release command.
+    if (claim) return clock.now() > claim.sinceMs + CLAIM_MS;
+    const others = all.filter((one) => !this.isLost(one));
+    return fate === 'cancelled' || isInTheWay(all, request, others);
   }
 }
 

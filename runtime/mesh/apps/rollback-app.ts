@@ -70,7 +70,7 @@ async function beforeUnfinished({ fabric, requests }: MeshParts, app: string, id
   const goodUpTo = (generation: number) =>
     history.find((one) => isGood(one) && one.generation <= generation);
   const all = await fabric.requests(app);
-  // The request of a lost server stays only because of its release command.
+  // A lost server may never finish its request.
   const deploying = all
     .slice(
       0,

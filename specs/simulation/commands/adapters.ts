@@ -17,7 +17,7 @@ function manifestOf({ defaults }, digest: string) {
 /** Waits if the current code runs for a command, and this is the step at which the history pauses. */
 async function reach(step: string): Promise<void> {
   const owner = owners.getStore();
-  if (owner.isForCommand) await owner.server.world.pause.reach(step, owner.killed);
+  if (owner?.isForCommand) await owner.server.world.pause.reach(step, owner.killed);
 }
 
 export function pauseInRescue({ GuardedFiles: { prototype } }): void {

@@ -7,6 +7,9 @@ import { play } from './play.ts';
 import { RULES, outcomeOf } from './rules.ts';
 import { KILLED_EXIT_CODE } from './server.ts';
 
+const faultName = ({ isPartition, isReboot }) =>
+  isPartition ? 'partition' : isReboot ? 'reboot' : 'kill';
+
 function* situationsOf({ history, calls, outage, wasPaused, releases, hadPreviousLeader }) {
   yield `start: ${history.start}`;
   yield wasPaused ? `pause: ${history.step}` : 'pause: none';
@@ -14,7 +17,9 @@ function* situationsOf({ history, calls, outage, wasPaused, releases, hadPreviou
   for (const { name } of history.epilogue) yield `epilogue: ${name}`;
   if (history.hasVolume) yield 'app: volume';
   if (hadPreviousLeader) yield 'fault: leader of 0.5.0';
-  if (outage) yield outage.isReboot ? 'fault: reboot' : 'fault: kill';
+  if (outage) yield `fault: ${faultName(outage)}`;
+  if (calls.some(({ beganMs }) => outage?.fromMs < beganMs && beganMs < outage.toMs))
+    yield 'fault: command in a partition';
   if (outage?.hasNewLeader) yield 'fault: new leader';
   for (const { result } of releases) yield `release command: ${result}`;
 
@@ -43,12 +48,7 @@ function describe({ history, calls }): string {
     const code = call.codes?.at(-1)?.replace('MESH_ERR_', ' ') ?? '';
     return `${nameOf(call)}${server}${pause} -> ${call.exitCode}${code}`;
   });
-  if (fault)
-    steps.splice(
-      fault.at,
-      0,
-      `${fault.isReboot ? 'reboot' : 'kill'} for ${fault.downMs / 1_000} s`,
-    );
+  if (fault) steps.splice(fault.at, 0, `${faultName(fault)} for ${fault.downMs / 1_000} s`);
   return `${start}${hasVolume ? ', volume' : ''}, gap ${gapMs / 1_000} s: ${steps.join(' | ')}`;
 }
 

@@ -61,6 +61,25 @@ const EXAMPLES = {
     assert.match(await printedBy(waiting), /on beta.* until 20\S+Z.*mesh node rm beta/);
   },
 
+  async 'lost-import'(product) {
+    await using world = new World({ hasEtcd: true, lagMs: 0 });
+    await world.start([product, product, product]);
+    const [alpha, beta] = world.servers;
+    const mesh = (...args: string[]) => printedBy(alpha.command(args, CLIENT));
+    await printedBy(perform(alpha, { name: 'run', number: 1, kind: 'good' }, true, CLIENT));
+
+    world.pause = new Pause('drain', [world.running('web')[0].env.MESH_DIGEST]);
+    void perform(beta, { name: 'data import', number: 2 }, true, CLIENT);
+    assert.ok(await runUntil(() => world.pause.isReached, COMMAND_MS));
+    await finish(beta.kill(), 'The kill');
+    world.pause.resume();
+    await runFor(30_000);
+
+    assert.doesNotMatch(await mesh('status', 'shop'), /"kind":"data"/);
+    await mesh('restart', 'shop');
+    assert.deepEqual(world.serving(), [1]);
+  },
+
   async 'run-variables'(product) {
     await using world = new World({ hasEtcd: false });
     await world.start([product]);

@@ -7,6 +7,7 @@ export const MODES = {
   sqlite: { releases: ['current'], hasEtcd: false },
   etcd: { releases: ['current'], hasEtcd: true },
   servers: { releases: ['current', 'current', 'current'], hasEtcd: true },
+  partition: { releases: ['current', 'current', 'current'], hasEtcd: true },
   mixed: { releases: ['previous', 'current', 'current'], hasEtcd: true },
   previous: { releases: ['previous'], hasEtcd: false },
 };
@@ -137,7 +138,7 @@ function widen(dice: Dice, commands, start: string): void {
   }
 }
 
-/** A seed has the same commands in every mode. */
+/** A seed has the same commands in every mode, but a partition may leave out the later ones. */
 export function historyOf(seed: number, mode: string) {
   const dice = new Dice(Math.imul(seed, 0x9e3779b1), {});
   const hasVolume = dice.chance(0.3);
@@ -193,11 +194,27 @@ export function historyOf(seed: number, mode: string) {
   const ordered = dice.chance(0.5) ? releases : releases.toReversed();
   const avoided = dice.chance(0.7) && releases.length > 1 ? 'previous' : undefined;
   const accepting = [...ordered.keys()].filter((at) => ordered[at] !== avoided);
-  return {
+  const history = {
     ...common,
     hasEtcd,
     releases: ordered,
     fault: hasFault ? fault : undefined,
     commands: commands.map((command) => ({ ...command, server: dice.pick(accepting) })),
+  };
+  if (mode !== 'partition') return history;
+
+  const partition = {
+    ...fault,
+    isReboot: false,
+    /** The server of the first command keeps running, but reaches neither etcd nor the others. */
+    isPartition: true,
+    downMs: dice.pick([14_000, 20_000, 30_000]),
+  };
+  // A newer command often hides what has become of the first one.
+  const count = dice.pick([1, commands.length]);
+  return {
+    ...history,
+    fault: { ...partition, at: Math.min(fault.at, count), outlastsCommands: dice.chance(0.6) },
+    commands: history.commands.slice(0, count),
   };
 }

@@ -102,25 +102,27 @@ export class MemoryEtcd {
   }
 }
 
-/** Connects every `EtcdClient` to the etcd of its server's world. A killed server reaches nothing. */
+/** Connects every `EtcdClient` to the etcd of its server's world. A server that is killed or cut off reaches nothing. */
 export function useMemoryEtcd({ EtcdClient, EtcdError }): void {
-  function reach() {
-    const { isDead, server } = owners.getStore();
-    if (isDead) throw new Error('the connection was closed');
+  // A supervisor restarts its children outside of every asynchronous context.
+  const ownerOf = new WeakMap();
+  function reach(client) {
+    const { isDead, server } = ownerOf.getOrInsert(client, owners.getStore());
+    if (isDead || server.isCutOff) throw new Error('the connection was closed');
     return server.world.etcd;
   }
 
   for (const name of ['version', 'read', 'transact', 'grant', 'keepAlive', 'revoke'])
-    EtcdClient.prototype[name] = async (...args) => {
+    EtcdClient.prototype[name] = async function (...args) {
       try {
-        return reach()[name](...args);
+        return reach(this)[name](...args);
       } catch (error) {
         throw new EtcdError(error.message);
       }
     };
   EtcdClient.prototype.watch = async function* (...args) {
     try {
-      for await (const changes of reach().watch(...args)) if (reach()) yield changes;
+      for await (const changes of reach(this).watch(...args)) if (reach(this)) yield changes;
     } catch (error) {
       throw new EtcdError(error.message);
     }

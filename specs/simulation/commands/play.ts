@@ -14,6 +14,8 @@ const SETTLE_ROUNDS = 10;
 const COMMAND_MS = 700_000;
 /** After a reboot, the pause lasts until the last good version has had time to start again. */
 const AFTER_REBOOT_MS = 10_000;
+/** A server has a new lease by then. */
+const RECONNECT_MS = 10_000;
 
 const isOver = ({ exitCode }) => exitCode !== undefined;
 const codesOf = (error) => (error?.code ? [error.code, ...codesOf(error.cause)] : []);
@@ -33,7 +35,7 @@ class Player {
   #begin(command) {
     const world = this.#world;
     const chosen = world.servers[command.server];
-    const server = chosen?.mesh ? chosen : world.ask((_, one) => one);
+    const server = world.live.includes(chosen) ? chosen : world.ask((_, one) => one);
     const { promise: killed, resolve: kill } = Promise.withResolvers<void>();
     const call = {
       ...command,
@@ -82,6 +84,32 @@ class Player {
     await runFor(isReboot ? AFTER_REBOOT_MS : 100);
   }
 
+  async #partition({ downMs, outlastsCommands }): Promise<void> {
+    const world = this.#world;
+    const server = world.servers.find(({ name }) => name === this.calls[0].server);
+    const { leader } = world;
+    world.note(`${server.name} is cut off`);
+    this.outage = { server: server.name, isPartition: true, fromMs: clock.now(), toMs: Infinity };
+    server.cutOff();
+    await runFor(downMs);
+    this.outage.hasNewLeader = world.leader !== leader;
+    if (!outlastsCommands) await this.#reconnect();
+  }
+
+  async #reconnect(): Promise<void> {
+    const world = this.#world;
+    const server = world.servers.find(({ isCutOff }) => isCutOff);
+    if (server === undefined) return;
+    server.isCutOff = false;
+    world.note(`${server.name} is back, and ${world.leader.name} leads`);
+    await runFor(RECONNECT_MS);
+    this.outage.toMs = clock.now();
+  }
+
+  #suffer(fault): Promise<void> {
+    return fault.isPartition ? this.#partition(fault) : this.#crash(fault);
+  }
+
   async overlap(): Promise<void> {
     const world = this.#world;
     const { commands, step, fault, gapMs, losesClient } = this.#history;
@@ -92,7 +120,7 @@ class Player {
     }, SAMPLE_MS);
 
     for (const [at, command] of commands.entries()) {
-      if (fault?.at === at) await this.#crash(fault);
+      if (fault?.at === at) await this.#suffer(fault);
       const call = this.#begin(command);
       this.calls.push(call);
       const isWaiting = () => isOver(call) || (at === 0 && pause.isReached);
@@ -103,7 +131,8 @@ class Player {
       else if (at === 0 && losesClient) call.kill();
       await runFor(100);
     }
-    if (fault?.at === commands.length) await this.#crash(fault);
+    if (fault?.at === commands.length) await this.#suffer(fault);
+    await this.#reconnect();
     world.note('the pause ends');
     pause.resume();
     await runUntil(() => this.calls.every(isOver), COMMAND_MS);

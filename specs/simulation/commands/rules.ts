@@ -14,6 +14,7 @@ import { versionOf } from './programs.ts';
 import { KILLED_EXIT_CODE } from './server.ts';
 
 const LOST_CONTACT = /CONTROL_(DISCONNECTED|UNREACHABLE)|MACHINE_SILENT/;
+const NO_QUORUM = /FABRIC_UNAVAILABLE|CONTROL_TIMED_OUT/;
 const VOLUME_UNREACHABLE = /CAPACITY_EXCEEDED/;
 const FAILURE = /RELEASE|DEPLOYMENT_(REVERTED|FAILED)/;
 /** How long an app may be unavailable after its server is back. */
@@ -34,6 +35,9 @@ export function outcomeOf(call, outage): string {
   if (call.exitCode === undefined || call.exitCode === KILLED_EXIT_CODE) return 'unknown';
   if (call.error?.message.endsWith(' is not set.')) return 'refused';
   if (meets(outage, call) && hasCode(call, LOST_CONTACT)) return 'unknown';
+  const isCutOff = meets(outage, call) && outage.isPartition && outage.server === call.server;
+  if (isCutOff && (hasCode(call, NO_QUORUM) || call.error?.message.includes('No quorum')))
+    return 'unknown';
   if (hasCode(call, VOLUME_UNREACHABLE)) return 'failed';
   return { 3: 'refused', 6: 'replaced' }[call.exitCode] ?? 'failed';
 }

@@ -24,7 +24,9 @@ export function separateProcesses(): void {
   process.chdir = (folder) => void (owners.getStore().cwd = folder);
   for (const channel of ['net.client.socket', 'net.server.socket'])
     subscribe(channel, ({ socket }) => {
-      void owners.getStore()?.killed?.then(() => socket.destroy(reset()));
+      const { killed, server } = owners.getStore() ?? {};
+      void killed?.then(() => socket.destroy(reset()));
+      server?.own(socket);
     });
 }
 
@@ -40,6 +42,8 @@ export class Server {
   /** Undefined while the server is down. */
   mesh;
   fabric;
+  isCutOff = false;
+  readonly #sockets = new Set();
   #life;
   #control;
   #die = () => {};
@@ -90,6 +94,23 @@ export class Server {
   /** Runs `work` as a part of the mesh's process. */
   run(work) {
     return owners.run(this.#life, work);
+  }
+
+  /** Registers a socket, so that a partition can break it. Unix sockets have no remote address. */
+  own(socket): void {
+    const register = () => {
+      if (socket.remoteAddress === undefined) return;
+      this.#sockets.add(socket.once('close', () => this.#sockets.delete(socket)));
+      if (this.isCutOff) queueMicrotask(() => socket.destroy(reset()));
+    };
+    register();
+    socket.once('connect', register);
+  }
+
+  /** The mesh and its clients keep running, but reach neither etcd nor other servers. */
+  cutOff(): void {
+    this.isCutOff = true;
+    for (const socket of this.#sockets) socket.destroy(reset());
   }
 
   /** Like `kill -9`: connections break, apps keep running, and the databases stay as they are now. */

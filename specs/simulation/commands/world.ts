@@ -53,11 +53,12 @@ export class World {
     using _ = this.folder;
     this.isOver = true;
     this.pause.resume();
-    await finish(Promise.all(this.live.map((server) => server.kill())), 'The shutdown');
+    const running = this.servers.filter(({ mesh }) => mesh !== undefined);
+    await finish(Promise.all(running.map((server) => server.kill())), 'The shutdown');
   }
 
   get live(): Server[] {
-    return this.servers.filter(({ mesh }) => mesh !== undefined);
+    return this.servers.filter(({ mesh, isCutOff }) => mesh !== undefined && !isCutOff);
   }
 
   get leader(): Server {
