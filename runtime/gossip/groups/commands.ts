@@ -1,4 +1,5 @@
 /** Group operations: create, invite, join, rotate the key, leave, and write. */
+import { gossipError } from '../../../machines/gossip/gossip-errors.ts';
 import { codeOf, type CodedError } from '../../../machines/kernel/coded-error.ts';
 import { peerError } from '../errors.ts';
 import type { GroupView } from '../message-view.ts';
@@ -132,10 +133,10 @@ export async function replaceMember(
   replaceContact: () => Promise<void>,
 ): Promise<void> {
   // A change applies even if its texts cannot be queued, and a retry would not find the excluded key.
-  let unsent: unknown;
-  const goOn = (error: unknown): void => {
+  const unsent = new Set<string>();
+  const noteUnsent = (name: string) => (error: unknown) => {
     if (codeOf(error) !== 'MESH_ERR_GOSSIP_OUTBOX_FULL') throw error;
-    unsent ??= error;
+    unsent.add(name);
   };
   const groups = [];
   for (const { name, members } of groupsIn(parts.paths.groups)) {
@@ -144,16 +145,24 @@ export async function replaceMember(
     const log = await inTurn(parts, () => joinedLog(parts, name));
     const isRestored = listed.some((key) => log && key === stateOf(log).listedKeyOf(publicKey));
     if (!isRestored)
-      await changeGroup(parts, { name, change: 'rotate', peer: formerId }).catch(goOn);
+      await changeGroup(parts, { name, change: 'rotate', peer: formerId }).catch(noteUnsent(name));
     groups.push({ name, isRestored });
   }
 
   await replaceContact();
   for (const { name, isRestored } of groups)
-    if (isRestored) await inviteFormerKey(parts, name, publicKey).catch(goOn);
+    if (isRestored) await inviteFormerKey(parts, name, publicKey).catch(noteUnsent(name));
     else
-      await changeGroup(parts, { name, change: 'invite', peer: memberId(publicKey) }).catch(goOn);
-  if (unsent) throw unsent;
+      await changeGroup(parts, { name, change: 'invite', peer: memberId(publicKey) }).catch(
+        noteUnsent(name),
+      );
+  if (unsent.size === 0) return;
+  const commands = [...unsent].map((name) => `mesh group invite ${name} ${memberId(publicKey)}`);
+  throw gossipError(
+    'MESH_ERR_GOSSIP_OUTBOX_FULL',
+    `Replaced the key, but cannot notify the members of ${[...unsent].join(', ')}: too many unsent messages.`,
+    { hint: `When those have been sent, run: ${commands.join('; ')}` },
+  );
 }
 
 const inviteFormerKey = (parts: GroupParts, name: string, key: string): Promise<void> =>

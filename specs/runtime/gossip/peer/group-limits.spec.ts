@@ -5,6 +5,7 @@ import { groupStateOf } from '../../../../machines/gossip/group-rule.ts';
 import {
   hexOf,
   isGroupMessage,
+  memberId,
   sealMessage,
   signUpdate,
 } from '../../../../runtime/gossip/groups/wire.ts';
@@ -178,6 +179,7 @@ describe('an exclusion', { tags: ['slow'] }, () => {
 
     await expect(ann.api.replacePeer({ who: 'cy', publicKey })).rejects.toMatchObject({
       code: 'MESH_ERR_GOSSIP_OUTBOX_FULL',
+      hint: expect.stringContaining(`mesh group invite ops ${memberId(publicKey)}`),
     });
     const [{ updates }] = await ann.store.groupLogs();
     expect(new Set(groupStateOf(updates).members.keys())).toEqual(
