@@ -93,8 +93,8 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
     expect(exitCode, all).toBe(0);
   });
 
-  it('do not wait for the import of a lost server', async () => {
-    const { exitCode, all } = await checkExample('lost-import');
+  it.each(['lost-import', 'lost-successor'])('do not rely on a dead server: %s', async (name) => {
+    const { exitCode, all } = await checkExample(name);
     expect(exitCode, all).toBe(0);
   });
 

@@ -144,9 +144,10 @@ export interface Fabric {
   ): Promise<Admission>;
   /**
    * Idempotent. If the request has a claim, `failure` becomes a history entry. While a deployment is
-   * pending, the request stays open with its failure, and the call has to be repeated.
+   * pending, the request stays open with its failure, and the call has to be repeated. The requests
+   * in `lost` may never publish a plan.
    */
-  closeRequest(app: string, id: string, failure?: Reason): Promise<void>;
+  closeRequest(app: string, id: string, failure?: Reason, lost?: readonly string[]): Promise<void>;
 
   /**
    * Reports whether this server is the leader, which runs deployments. A single server is always

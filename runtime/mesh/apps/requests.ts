@@ -196,7 +196,7 @@ export class Requests implements RequestPort {
     const { app, kind, origin } = command;
     const mesh = this.#mesh();
     const request = await this.open([app], kind, origin);
-    const run = new CommandRun(mesh, command, request);
+    const run = new CommandRun(mesh, command, request, (one) => this.isLost(one));
     this.#steps.set(request.id, run);
     try {
       const started = await mesh.tree.startChild(ROLLOUTS, requestChild(app, request.id));
@@ -247,13 +247,14 @@ export class Requests implements RequestPort {
    */
   #isAbandoned(request: OpenRequest, all: readonly OpenRequest[]): boolean {
     const { server: own, servers, clock } = this.#mesh();
-    const { server, claim, failure, fate } = request;
+    const { server, claim, failure, fate, isQueued } = request;
     if (!this.isLost(request)) return false;
     if (server === own || failure || !servers?.members.has(server)) return true;
     // It may still be running the release command.
     if (claim) return clock.now() > claim.sinceMs + CLAIM_MS;
     const others = all.filter((one) => !this.isLost(one));
-    return fate === 'cancelled' || isInTheWay(all, request, others);
+    // A queued request needs the quorum all the time, so it has failed by now.
+    return isQueued === true || fate === 'cancelled' || isInTheWay(all, request, others);
   }
 }
 
@@ -276,6 +277,7 @@ class CommandRun<Result> implements RequestSteps {
   readonly #mesh: Parts;
   readonly #command: Command<Result>;
   readonly #request: Opened;
+  readonly #isLost: Requests['isLost'];
   #drafts = 0;
   #basis: string | undefined;
   #checked: Checked<Result> | undefined;
@@ -288,10 +290,11 @@ class CommandRun<Result> implements RequestSteps {
   /** The error as the history gets it. */
   #failure: Reason | undefined;
 
-  constructor(mesh: Parts, command: Command<Result>, request: Opened) {
+  constructor(mesh: Parts, command: Command<Result>, request: Opened, isLost: Requests['isLost']) {
     this.#mesh = mesh;
     this.#command = command;
     this.#request = request;
+    this.#isLost = isLost;
   }
 
   /** To be called once the actor has ended. A write that was under way then still counts. */
@@ -363,7 +366,8 @@ class CommandRun<Result> implements RequestSteps {
     const isRefused =
       codeOf(this.#error) === 'MESH_ERR_ACCESS_REFUSED' && !(await fabric.plan(app));
     const failure = isOvertaken ? CANCELLED : (this.#failure ?? INTERRUPTED);
-    await fabric.closeRequest(app, this.#request.id, isRefused ? undefined : failure);
+    const lost = (await fabric.requests(app)).filter(this.#isLost).map(({ id }) => id);
+    await fabric.closeRequest(app, this.#request.id, isRefused ? undefined : failure, lost);
     return isOvertaken ? 'superseded' : 'failed';
   };
 

@@ -213,10 +213,10 @@ class SqliteFabric implements Fabric {
       ? this.#decide([], (db) => admit(db, app, condition, claim))
       : this.#decideLive([], (db) => admit(db, app, condition));
 
-  closeRequest: Fabric['closeRequest'] = async (app, id, failure) => {
+  closeRequest: Fabric['closeRequest'] = async (app, id, failure, lost = []) => {
     const valid = failure && checked('Closing a request', schema.reasonSchema, failure);
     const nowMs = this.#clock.now();
-    const close = (db: Database): void => closeRequest(db, app, id, valid, nowMs);
+    const close = (db: Database): void => closeRequest(db, app, id, valid, lost, nowMs);
     await (valid ? this.#decide(PLACING, close) : this.#decideLive([], close));
   };
 
@@ -704,6 +704,7 @@ function closeRequest(
   app: string,
   id: string,
   given: Reason | undefined,
+  lost: readonly string[],
   nowMs: number,
 ): void {
   const all = requestsOf(db, app);
@@ -730,7 +731,8 @@ function closeRequest(
   const last =
     rows.planRow(db, app) ?? (isGone || isCancelled ? undefined : firstPlan(db, app, claim, nowMs));
   // A cancelled deployment gets an entry only if the history would otherwise not explain its migration.
-  const isReplaced = isCancelled && (mustWait || others.some(isDeploying));
+  const isReplaced =
+    isCancelled && (mustWait || others.some((one) => isDeploying(one) && !lost.includes(one.id)));
   if (last && !isReplaced) recordFailure(db, last, { ...own, claim, failure }, nowMs);
   const released = (one: OpenRequest): OpenRequest => ({ ...one, released: claim.digest });
   putRequests(db, app, isCancelled ? others.map(released) : others);

@@ -71,6 +71,8 @@ const EXAMPLES = {
     world.pause = new Pause('drain', [world.running('web')[0].env.MESH_DIGEST]);
     void perform(beta, { name: 'data import', number: 2 }, true, CLIENT);
     assert.ok(await runUntil(() => world.pause.isReached, COMMAND_MS));
+    void perform(beta, { name: 'data import', number: 3 }, true, CLIENT);
+    await runFor(2_000);
     await finish(beta.kill(), 'The kill');
     world.pause.resume();
     await runFor(30_000);
@@ -78,6 +80,26 @@ const EXAMPLES = {
     assert.doesNotMatch(await mesh('status', 'shop'), /"kind":"data"/);
     await mesh('restart', 'shop');
     assert.deepEqual(world.serving(), [1]);
+  },
+
+  async 'lost-successor'(product) {
+    await using world = new World({ hasEtcd: true, lagMs: 0 });
+    await world.start([product, product, product]);
+    const [alpha, beta] = world.servers;
+    await printedBy(run(alpha, 1));
+
+    world.pause = new Pause('release');
+    void run(alpha, 2);
+    assert.ok(await runUntil(() => world.pause.isReached, COMMAND_MS));
+    void run(beta, 3, { name: 'apply' });
+    await runFor(2_000);
+    await finish(beta.kill(), 'The kill');
+    await runFor(30_000);
+    world.pause.resume();
+    await runFor(10_000);
+
+    const history = await printedBy(alpha.command(['history', 'shop'], CLIENT));
+    assert.match(history, /The release command succeeded, but a newer command had cancelled/);
   },
 
   async 'run-variables'(product) {
