@@ -99,7 +99,12 @@ ${settings}
   running.stderr?.resume();
   const [first] = (await nextOutput(running.stdout ?? running)) as [Buffer];
   // A socket has a short path, also where the temporary folder has a long one.
-  const env = { HOME: laptop, XDG_RUNTIME_DIR: folder.path };
+  // `mesh` writes an ssh_config that includes this laptop's, so laptops cannot share a configuration folder.
+  const env = {
+    HOME: laptop,
+    XDG_RUNTIME_DIR: folder.path,
+    XDG_CONFIG_HOME: folder.file('config'),
+  };
   /** ssh names its connection in the title of the process that keeps it. */
   const cut = (): void => {
     const processes = execFileSync('ps', ['-eo', 'pid=,args='], {
