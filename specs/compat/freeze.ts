@@ -10,7 +10,6 @@ import { setup } from '../support/run-folder.ts';
 import { put } from '../support/scratch.ts';
 import { runSession } from './commands/run-session.ts';
 import { SESSIONS } from './commands/sessions.ts';
-import { runSpecs } from './guard/run-specs.ts';
 import { common, generalized, parseResults, recordingsOf, type Results } from './recording.ts';
 import releases from './releases.json' with { type: 'json' };
 import { RELEASES, ROOT, codeOf, filesIn, frozen, projectOf, runProgram } from './releases.ts';
@@ -94,24 +93,6 @@ async function commands(name: string): Promise<void> {
   });
 }
 
-/**
- * Saves which of the release's specs guard later releases. A test is left out if it does not pass against the release's
- * own entry points, as when it passes an internal option to a function with a public name.
- */
-async function specs(): Promise<void> {
-  const { files, report } = await runSpecs(release, checkout);
-  console.error(report);
-
-  const selection = {};
-  for (const { file, tests } of files.toSorted((a, b) => (a.file < b.file ? -1 : 1))) {
-    const leftOut = tests.filter(({ status }) => status !== 'passed').map(({ title }) => title);
-    if (leftOut.length < tests.length) selection[file] = leftOut;
-    for (const title of leftOut) console.error(`Left out: ${file} > ${title}`);
-  }
-  put(frozen(release), { 'specs.json': JSON.stringify(selection) });
-  format(frozen(release, 'specs.json'));
-}
-
 const PARTS = {
   examples,
   values,
@@ -121,8 +102,6 @@ const PARTS = {
   ),
   state: () => run(join(checkout, 'specs/compat/make-state.sh'), release),
   servers: () => run(process.execPath, frozen('make-servers.ts'), checkout, release),
-  // This part reads the public names, which `state` writes.
-  specs,
 };
 
 const unknown = chosen.find((name) => !(name in PARTS));
