@@ -1,4 +1,0 @@
-/** A mesh from release 0.2.0 that is still running after a package upgrade loads this path. Remove it after 0.3. */
-import { main } from './jobs/exec-client.ts';
-
-await main();
