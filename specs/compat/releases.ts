@@ -12,6 +12,9 @@ import releases from './releases.json' with { type: 'json' };
 
 export const ROOT = join(import.meta.dirname, '../..');
 
+/** The commit of 0.6.0, the only release that runs beside this one. */
+export const PREVIOUS_RELEASE = 'bca6c5dc';
+
 /** Commits, oldest first. Each has a folder, with only the files that differ from those of earlier releases. */
 export const RELEASES: readonly string[] = releases.map(({ commit }) => commit);
 
