@@ -6,7 +6,7 @@ import { serviceVariable } from '../workload/services.fs.ts';
 import { projectError, type Project, type ProjectApp } from './apps-file.ts';
 import type { DeployTarget } from './deploy-context.ts';
 import { ownersIn } from './mesh-state.ts';
-import { isNamedLikeRelease, isRelease, isSuccessorOf, mayBeReleaseOf } from './release-folders.ts';
+import { isNamedLikeRelease, isRelease, mayBeReleaseOf } from './release-folders.ts';
 import { runningImage } from './running-image.ts';
 import { hostsIn } from './steps.ts';
 
@@ -24,8 +24,6 @@ interface Match {
   readonly entry: ProjectApp;
   readonly existing: string;
   readonly owner: string | undefined;
-  readonly sharesHost: boolean;
-  readonly differences: readonly string[];
   /** Whether the image's name, all domains or a secret differ. The folder of a release may rotate a secret. */
   readonly isDistinct: boolean;
 }
@@ -36,13 +34,10 @@ async function compare(
   entry: ProjectApp,
   { app: existing, plan, deployments }: AppStatus,
 ): Promise<Match> {
-  const { source, env, initialSecrets = {} } = entry;
+  const { source, initialSecrets = {} } = entry;
   const image = isDigest(source) ? undefined : await runningImage(control, control.home, existing);
   const isSameImage = isDigest(source) || repository(image?.source) === repository(source);
   const secrets = await control.differingSecrets({ app: existing, secrets: initialSecrets });
-  const variables = Object.entries((await control.settings(existing)).env).flatMap(
-    ([name, value]) => ((env[name] ?? value) === value || value.includes('{address:') ? [] : name),
-  );
 
   const hosts = hostsIn(plan);
   const sharesHost = hosts.some((host) => entry.hosts.includes(host));
@@ -53,16 +48,12 @@ async function compare(
     entry,
     existing,
     owner: deployments[0]?.origin?.project,
-    sharesHost,
-    differences: [...(isSameImage ? [] : ['image']), ...hosts, ...variables, ...secrets],
     isDistinct: !isSameImage || hasOtherHosts || (secrets.length > 0 && !isRelease(entry)),
   };
 }
 
 /** Whether the matches, which have one owner, may be this project as applied from another folder. */
 function mayHaveMoved(matches: readonly Match[], project: Project): boolean {
-  if (!matches.some(({ entry, owner }) => entry.projectFromFolder ?? isNamedLikeRelease(owner)))
-    return false;
   if (matches.some(({ entry, existing }) => isRelease(entry) && existing === entry.formerName))
     return true;
   if (matches.some(({ isDistinct }) => isDistinct)) return false;
@@ -108,17 +99,6 @@ async function assertNotMoved(
       );
 }
 
-/** Whether a secret that a new app needs was set under its former name only. */
-async function hasFormerSecrets(
-  control: DeployTarget,
-  app: string,
-  former: string,
-  { secrets }: ProjectApp,
-): Promise<boolean> {
-  if (secrets.length === 0 || (await control.settings(app)).secrets.length > 0) return false;
-  return (await control.settings(former)).secrets.some((name) => secrets.includes(name));
-}
-
 /** Whether a removed app left data under the former name only. */
 async function hasFormerVolume(
   control: DeployTarget,
@@ -130,14 +110,11 @@ async function hasFormerVolume(
 }
 
 /**
- * Maps the apps that keep their `formerName` to that name. Earlier releases recorded no project, so
- * their apps are recognized by their settings, as are those that the folder of another release took
- * over. Throws MESH_ERR_CLI_PROJECT_INVALID if that fails, or if the project would change an app that
- * it did not make.
- *
- * The apps keep their names if one has a domain of its service, or if all services exist with the
- * same image names, variables and secrets, and no unrelated project has taken them. If some services are missing and all the others differ,
- * the apps belong to another project, unless `mayHaveMoved`. In any other case, the user must decide.
+ * Maps the apps that keep their `formerName` to that name, because this project owns an app of that
+ * name. If no project owns that app, or only the folder of a release, the user must decide with
+ * `adopt`: a wrong guess would take over another app, or start a second one with an empty volume.
+ * Throws MESH_ERR_CLI_PROJECT_INVALID in that case, and if the project would change an app that it
+ * did not make.
  */
 export async function namesInMesh(control: DeployTarget, project: Project, adopt = false) {
   const statuses = await control.apps();
@@ -148,33 +125,24 @@ export async function namesInMesh(control: DeployTarget, project: Project, adopt
   );
 
   const names = new Map<string, string>();
-  const matches: Match[] = [];
+  const unclear = new Map<string, string>();
   const added: { app: string; entry: ProjectApp; former: string }[] = [];
   for (const [app, entry] of project) {
     const { formerName: former } = entry;
     if (!former || (app !== former && (owners.has(app) || project.has(former)))) continue;
-    const status = statuses.find((one) => one.app === former);
     const owner = owners.get(former);
-    if (status === undefined) added.push({ app, entry, former });
+    if (!owners.has(former)) added.push({ app, entry, former });
     else if (owner === entry.project) names.set(app, former);
     else if (!isScoped && (owner === undefined || isNamedLikeRelease(owner)))
-      matches.push(await compare(control, app, entry, status));
+      unclear.set(app, former);
   }
   const isFirstApply = !isScoped && names.size === 0;
 
   const problems: string[] = [];
-  const hasNew = project.values().some(({ formerName = '' }) => !owners.has(formerName));
-  const differences = matches.flatMap((match) => match.differences);
-  const hasTwin = matches.some((match) => match.differences.length === 0);
-  const isSameProject =
-    matches.some(({ sharesHost }) => sharesHost) ||
-    (!hasNew &&
-      differences.length === 0 &&
-      matches.every(({ entry, owner }) => owner === undefined || isSuccessorOf(entry, owner)));
-  if (adopt || isSameProject) for (const { app, existing } of matches) names.set(app, existing);
-  else if (!hasNew || hasTwin || mayHaveMoved(matches, project))
+  if (adopt) for (const [app, former] of unclear) names.set(app, former);
+  else if (unclear.size > 0)
     problems.push(
-      `it is unclear whether the existing ${matches.map(({ existing }) => existing).join(', ')} came from this project (differences: ${differences.join(', ') || (hasNew ? 'new services' : 'the project name')}). ${IF_NOT}`,
+      `it is unclear whether the existing ${[...unclear.values()].join(', ')} came from this project. ${IF_NOT}`,
     );
   if (isFirstApply && problems.length === 0)
     await assertNotMoved(control, project, statuses, names);
@@ -191,7 +159,6 @@ export async function namesInMesh(control: DeployTarget, project: Project, adopt
     }
     // The next release would not find an app that has this release's prefix.
     if (keepsNames && isRelease(entry)) names.set(app, former);
-    if (await hasFormerSecrets(control, app, former, entry)) names.set(app, former);
   }
 
   for (const [app, entry] of project)

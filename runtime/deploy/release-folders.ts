@@ -37,12 +37,3 @@ export function mayBeReleaseOf(entry: ProjectApp, owner: string): boolean {
     [owner, withoutLastWord(owner)].includes(withoutLastWord(project))
   );
 }
-
-/**
- * Whether the names alone show that the entry's project continues `owner`, as `blog-1-3` continues `blog-1-2`, and
- * `r13` continues `r12`. A bare timestamp or commit could come from any project.
- */
-export function isSuccessorOf(entry: ProjectApp, owner: string): boolean {
-  const nextNumber = owner.replace(/\d+$/, (digits) => String(Number(digits) + 1));
-  return mayBeReleaseOf(entry, owner) && (Boolean(seriesOf(owner)) || entry.project === nextNumber);
-}

@@ -19,7 +19,7 @@ async function startWorld() {
   const onProgress = (event) => warnings.push(JSON.stringify(event));
   const applyText = (text, options = {}) =>
     applyProject(mesh, { file: world.file('apps.toml'), text, onProgress, ...options });
-  /** Writes the tables as `mesh convert` does. An empty project gives those of release 0.3.0. */
+  /** Writes the tables as `mesh convert` does. An empty folder name gives apps without a project. */
   const apply = async (folder, services, options = {}) => {
     const project = appName(folder);
     const tables = Object.entries(services).map(
@@ -35,22 +35,23 @@ async function startWorld() {
 }
 
 describe('applyProject', () => {
-  it('keeps the names of an earlier deployment, and keeps other projects away from it', async () => {
+  it('keeps the names of adopted apps, and keeps other projects away from them', async () => {
     await using world = await startWorld();
     const { apply, applyText, mesh, warnings } = world;
     const db = (password) => `initialSecrets.PASSWORD = "${password}"`;
     const blog = { db: db('one'), web: 'env.TITLE = "blog"' };
     await apply('', blog);
 
-    expect(await apply('wiki', { db: db('two'), pages: '' })).toEqual(['wiki-db', 'wiki-pages']);
-    for (const twin of [{ db: db('two') }, { web: 'env.TITLE = "news"' }, { cache: '' }])
-      await expect(apply('news', { ...blog, ...twin })).rejects.toThrow(refusal('unclear'));
-    const adopted = await apply('news', { db: db('two') }, { adopt: true, dryRun: true });
-    expect(adopted).toEqual(['db']);
+    for (const services of [blog, { ...blog, cache: '' }, { db: db('two'), pages: '' }])
+      await expect(apply('blog', services)).rejects.toThrow(refusal('--adopt'));
+    expect((await mesh.apps()).map(({ app }) => app)).toEqual(['db', 'web']);
+    await applyText('project = "wiki"\napps.wiki-db = { source = "app", instances = 0 }');
+    expect(await apply('wiki', { db: '', web: '' })).toEqual(['wiki-db', 'wiki-web']);
 
-    expect(await apply('blog', blog)).toEqual(['db', 'web']);
+    expect(await apply('blog', blog, { adopt: true })).toEqual(['db', 'web']);
     await mesh.stopApp('db');
     expect(await apply('news', blog, { dryRun: true })).toEqual(['news-db', 'news-web']);
+    expect(await apply('news', { db: '' }, { adopt: true, dryRun: true })).toEqual(['news-db']);
     await expect(apply('', blog)).rejects.toThrow(refusal('db belongs to the project blog'));
     await expect(applyText('project = "shop"\napps.wiki-db.source = "app"')).rejects.toThrow(
       refusal('wiki-db belongs to the project wiki'),
@@ -73,7 +74,7 @@ describe('applyProject', () => {
   const STORE = `${IN_FOLDER}data = true\n`;
   const DRY = { dryRun: true };
 
-  it('updates the same apps from the folder of each release, or refuses', async () => {
+  it('refuses the folder of another release, unless it adopts the apps', async () => {
     await using world = await startWorld();
     const { apply } = world;
     const db = (version, password = 'one') =>
@@ -83,10 +84,10 @@ describe('applyProject', () => {
     for (const folder of ['r2', 'green'])
       await expect(apply(folder, changed)).rejects.toThrow(refusal('unclear'));
 
-    for (const folder of ['r2', 'r3', 'r3'])
-      expect(await apply(folder, { db: db(1) })).toEqual(['db']);
+    expect(await apply('r2', { db: db(1) }, { adopt: true })).toEqual(['db']);
+    expect(await apply('r2', { db: db(1) })).toEqual(['db']);
     // Any of these could be the first release of another project.
-    for (const folder of ['1', '20250131120000', 'a1b2c3d', 'tmp.Xk3PqLw9Za', 'wiki-1.2'])
+    for (const folder of ['r3', '1', '20250131120000', 'a1b2c3d', 'tmp.Xk3PqLw9Za', 'wiki-1.2'])
       for (const services of [{ db: db(1) }, { ...changed, db: db(2, 'two') }])
         await expect(apply(folder, services), folder).rejects.toThrow(refusal('unclear'));
     expect(await apply('r4', changed, { adopt: true, ...DRY })).toEqual(['db', 'cache']);
@@ -116,11 +117,12 @@ describe('applyProject', () => {
     expect(await world.apply('shop-WebStore', rotated, DRY)).toEqual(['shop-webstore-db']);
   });
 
-  it('does not overlook the secrets or the volume under a former name', async () => {
+  it('does not overlook a secret or a volume under a former name', async () => {
     await using world = await startWorld();
     const { apply, mesh, warnings } = world;
     for (const app of ['web', 'api']) await mesh.configure({ app, secrets: { KEY: 'k' } });
-    expect(await apply('blog', { web: 'secrets = ["KEY"]', api: '' })).toEqual(['web', 'blog-api']);
+    await expect(apply('blog', { web: 'secrets = ["KEY"]' })).rejects.toThrow(refusal('KEY'));
+    expect(await apply('blog', { api: '' })).toEqual(['blog-api']);
     expect(warnings.join()).toContain('mesh secret set blog-api KEY');
 
     put(homePaths(mesh.home).data, { 'db/rows': '' });
