@@ -1,7 +1,6 @@
 import { expect, it } from 'vitest';
 import { volumeAdvice } from '../../../machines/workload/docker-syntax.ts';
 import { parseManifestSource } from '../../../machines/workload/manifest.schema.ts';
-import { lostVolumesIn } from '../../../runtime/cli/commands/help/lost-volumes.ts';
 import { errorWith } from '../../support/thrown-code.ts';
 
 it.each([
@@ -13,15 +12,6 @@ it.each([
   expect(volumeAdvice('notes', volume)).toContain(
     `mesh data import notes ${folder} --volume /data`,
   );
-});
-
-it.each([
-  [['/srv/notes:/data'], 1],
-  [['/srv/notes:/data', '/data2'], 1],
-  [['/srv/notes:/data/notes', '/data'], 0],
-  [['/data/12:30'], 0],
-])('a deployed app with the volumes %j loses %i of them', (volumes, count) => {
-  expect(lostVolumesIn('notes', { image: { volumes } })).toHaveLength(count);
 });
 
 const image = { architecture: 'amd64', entrypoint: [], user: '', volumes: [], links: {} };

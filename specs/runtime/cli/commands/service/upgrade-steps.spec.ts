@@ -1,183 +1,146 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import {
-  stepsOutsideMesh,
-  upgradeSteps,
-} from '../../../../../runtime/cli/commands/service/upgrade-steps.ts';
-import { changeUsers } from '../../../../../runtime/mesh/access/users.ts';
+import { parseSporeManifest } from '../../../../../machines/workload/manifest.schema.ts';
+import { SITE_PLACEHOLDER } from '../../../../../machines/workload/placeholders.ts';
+import { upgradeSteps } from '../../../../../runtime/cli/commands/service/upgrade-steps.ts';
 import { needs } from '../../../../support/needs.ts';
 import { put, scratch } from '../../../../support/scratch.ts';
 import { BINARY, draftOf, keyOf, manifestFor, zipOf } from '../../../../support/spore-kit.ts';
 
 const DIGEST = 'a'.repeat(64);
+const OTHER_DIGEST = 'b'.repeat(64);
 
-/** The app `hello` in a mesh of that version. One idle process is both the mesh and the app's instance. */
-async function deployed(version: string, { fields = () => ({}), env = {}, ties, uid } = {}) {
+const from020 = (digest = DIGEST) => ({
+  'earlier-release.json': JSON.stringify({ apps: { hello: { packages: [digest] } } }),
+});
+
+/** The app `hello` in a mesh of 0.6.0. An idle process stands in for the mesh. */
+async function deployed(fields, { plan, env = {}, uid, history = [] } = {}) {
   const dir = scratch();
   chmodSync(dir.path, 0o711);
   const home = dir.file('home');
   mkdirSync(`${home}/repo`, { recursive: true, mode: 0o700 });
-  put(dir.path, { 'lang/bin/lang': '#!/bin/sh' });
-  chmodSync(dir.file('lang/bin/lang'), 0o755);
-  const manifest = { ...manifestFor(BINARY, keyOf(1)), ...fields(dir) };
+  const manifest = {
+    ...manifestFor(BINARY, keyOf(1)),
+    runtime: { command: 'true' },
+    ...(typeof fields === 'function' ? fields(dir) : fields),
+  };
   manifest.runtime = { args: [], env: {}, ...manifest.runtime };
   manifest.integrity = { ...manifest.integrity, files: 1 };
-  writeFileSync(`${home}/repo/${DIGEST}.spore`, zipOf(draftOf(manifest)));
-  const environment = { ...env, MESH_INSTANCE: 'hello-1', MESH_SERVICE_DB: 'db:1' };
-  const child = spawn('/bin/cat', { cwd: dir.path, env: environment, uid });
+  writeFileSync(`${home}/repo/${DIGEST}.spore`, zipOf(draftOf(parseSporeManifest(manifest))));
+
+  const child = spawn('/bin/cat', { cwd: dir.path, env, uid });
   // Its environment can be read only once it runs.
   child.stdin.write('\n');
   await once(child.stdout, 'data');
   onTestFinished(() => (child.kill(), dir[Symbol.dispose]()));
-  const { pid } = child;
-  const status = { app: 'hello', plan: { app: 'hello', digest: DIGEST, ties } };
+
+  const mesh = { version: '0.6.0', pid: child.pid, home, isolation: { noSandbox: null } };
   const control = {
-    apps: async () => [{ ...status, instances: [{ instance: 'hello-1', pid }] }],
-    settings: async () => ({ env, secrets: [] }),
+    apps: async () => [{ app: 'hello', plan: { digest: DIGEST, max: 1, ...plan } }],
+    settings: async () => ({ env: {} }),
+    history: async () => history,
   };
-  const steps = async (given = control, warn = expect.fail) =>
-    (await upgradeSteps(given, { version, pid, home }, warn)).map(({ step }) => step);
-  return { dir, home, control, steps };
+  const steps = async (info = {}) =>
+    (await upgradeSteps(control, { ...mesh, ...info }, expect.fail)).map(({ step }) => step);
+  return { dir, home, mesh, control, steps };
 }
-const running = (command, ...args) => ({ fields: () => ({ runtime: { command, args } }) });
+
+const stepWith = (words: string) => [expect.stringContaining(words)];
+const STOP_FIRST = { strategy: 'stop_first' };
 
 describe('upgradeSteps', () => {
-  it('names the keys that a mesh without root begins to hide', needs('bwrap'), async () => {
-    const { home, steps } = await deployed('0.4.0', {
-      ...running('true'),
-      env: { HOME: '/srv/mesh' },
-      uid: process.getuid() || 65_534,
-    });
-    expect(await steps()).toEqual([expect.stringContaining('/srv/mesh/.ssh')]);
-    put(home, { 'hidden-keys.json': '{}' });
+  it.each([
+    [['/srv/notes:/data'], 1],
+    [['/srv/notes:/data', '/data2'], 1],
+    [['/srv/notes:/data/notes', '/data'], 0],
+    [['/data/12:30'], 0],
+  ])('finds that an image with the volumes %j loses %i of them', async (volumes, count) => {
+    const image = { architecture: 'amd64', entrypoint: [], user: '', links: {}, files: [] };
+    const { steps } = await deployed({ data: true, image: { ...image, volumes } });
+    for (const version of ['0.6.0', '0.7.0'])
+      expect(await steps({ version })).toEqual(
+        Array(count).fill(expect.stringContaining('--volume /data')),
+      );
+  });
+
+  it('names the keys that a version of 0.4.0 could read in a sandbox', async () => {
+    const { home, steps } = await deployed({}, { uid: process.getuid() || 65_534 });
+    const mark = (digest) =>
+      put(home, { 'hidden-keys.json': JSON.stringify({ earlierVersions: [`hello ${digest}`] }) });
+    mark(OTHER_DIGEST);
+    expect(await steps()).toEqual([]);
+    mark(DIGEST);
+    expect(await steps()).toEqual(stepWith('~/.ssh'));
+    expect(await steps({ isolation: { noSandbox: {} } })).toEqual([]);
+  });
+
+  it('names no keys if apps have their own users', needs('root'), async () => {
+    const { home, steps } = await deployed({});
+    put(home, { 'hidden-keys.json': JSON.stringify({ earlierVersions: [`hello ${DIGEST}`] }) });
     expect(await steps()).toEqual([]);
   });
 
-  it.for(['0.2.0', '0.3.0'])(
-    'reports a hidden interpreter when upgrading from %s, until visible_dirs includes it',
-    needs('bwrap'),
-    async (version) => {
-      const { dir, steps } = await deployed(version, {
-        fields: ({ path }) => ({ runtime: { command: 'lang', env: { PATH: `${path}/lang/bin` } } }),
-      });
-      expect(await steps()).toEqual([expect.stringContaining(`${dir.file('lang')}.`)]);
-      put(dir.path, { 'mesh.toml': `visible_dirs = ["${dir.file('lang')}"]` });
-      expect(await steps()).toEqual([]);
-    },
-  );
-
-  it.each([
-    ['0.3.0', '$MESH_SERVICE_DB', 1],
-    ['0.3.0', '$MESH_SERVICE_UNKNOWN', 0],
-    ['0.2.0', '$MESH_SERVICE_DB', 0],
-  ])(
-    'when upgrading from %s, reports a running instance that uses %s %i times',
-    async (version, HOOK, count) => {
-      const { steps } = await deployed(version, { ...running('true'), env: { HOOK } });
-      expect(await steps()).toEqual(Array(count).fill(expect.stringContaining('HOOK')));
-    },
-  );
-
-  it.each([
-    ['0.2.0', 'exec next start -p 3000', 1],
-    ['0.2.0', 'exec next start -p $PORT', 0],
-    ['0.2.0', 'exec next start -p 3000 -H 0.0.0.0', 0],
-    ['0.3.0', 'exec next start -p 3000', 0],
-  ])('when upgrading from %s, reports the command %s %i times', async (version, line, count) => {
-    const { steps } = await deployed(version, running('sh', '-c', line));
-    expect(await steps()).toHaveLength(count);
+  it('names the private interpreter of a version of 0.2.0, until it is in visible_dirs', async () => {
+    const { dir, home, steps } = await deployed(({ path }) => ({
+      runtime: { command: 'lang', env: { PATH: `${path}/lang/bin` } },
+    }));
+    put(dir.path, { 'lang/bin/lang': '#!/bin/sh' });
+    chmodSync(dir.file('lang/bin/lang'), 0o755);
+    expect(await steps()).toEqual([]);
+    put(home, from020());
+    expect(await steps()).toEqual(stepWith(`${dir.file('lang')}.`));
+    put(dir.path, { 'mesh.toml': `visible_dirs = ["${dir.file('lang')}"]` });
+    expect(await steps()).toEqual([]);
   });
 
   it.each([
-    ['0.3.0', 'exec uvicorn app --host 127.0.0.1 --port $PORT', 1],
-    ['0.3.0', 'exec node server.js', 0],
-    ['0.4.0', 'exec uvicorn app --host 127.0.0.1 --port $PORT', 0],
-  ])(
-    'when upgrading from %s, asks to check the address of %s %i times',
-    async (version, line, count) => {
-      const { steps } = await deployed(version, running('sh', '-c', line));
-      expect(await steps()).toEqual(Array(count).fill(expect.stringContaining('0.0.0.0')));
-    },
-  );
-
-  it.for([
-    ['0.3.0', 1],
-    ['0.4.0', 0],
-  ])(
-    'when upgrading from %s, asks to restart an image %i times',
-    needs('ip'),
-    async ([version, count]) => {
-      const image = {
-        architecture: 'amd64',
-        entrypoint: [],
-        user: '',
-        volumes: [],
-        files: [],
-        links: {},
-      };
-      const { steps } = await deployed(version, {
-        fields: () => ({ image, runtime: { command: 'serve' } }),
-      });
-      const step = expect.stringMatching(/172\.16\.255\.1.*mesh restart hello$/);
-      expect(await steps()).toEqual(Array(count).fill(step));
-    },
-  );
-
-  const unit = { INVOCATION_ID: '1', KEY: '/dev/shm/mycelium-mesh-1/hello-1/KEY' };
-  it.for([
-    ['an old unit with another user', 65_534, unit, 1],
-    ['a current unit', 65_534, { ...unit, RUNTIME_DIRECTORY: '/run/mycelium-mesh' }, 0],
-    ['an app without secret files', 65_534, { INVOCATION_ID: '1' }, 0],
-    ['a unit that runs as root', 0, unit, 0],
-  ])(
-    'checks whether a logout deletes secret files: %s',
-    needs('root'),
-    async ([, uid, env, count], { skip }) => {
-      skip(
-        readFileSync('/proc/self/cgroup', 'utf8').includes('/user.slice/'),
-        'it needs a system service',
-      );
-      const { steps } = await deployed('0.3.0', { ...running('true'), env, uid });
-      expect(await steps()).toEqual(
-        Array(count).fill(expect.stringContaining('mesh service install')),
-      );
-    },
-  );
-
-  it('names the steps outside the mesh only when upgrading from a release before 0.5.0', () => {
-    const hasSteps = (version) => stepsOutsideMesh({ version }).length > 0;
-    expect(['0.2.0', '0.3.0', '0.4.0', '0.5.0', '0.30.0'].filter(hasSteps)).toEqual([
-      '0.2.0',
-      '0.3.0',
-      '0.4.0',
-    ]);
+    ['of 0.2.0', {}, {}, 1],
+    ['of a later release', { 'home/services/.proxied-hello': '' }, {}, 0],
+    ['with a setting', { 'mesh.toml': 'direct_services = ["hello"]' }, {}, 0],
+    ['with a variable', {}, { env: { MESH_DIRECT_SERVICES: 'none' } }, 0],
+    ['with two instances', {}, { plan: { ...STOP_FIRST, max: 2 } }, 0],
+  ])('checks whether a TCP service %s stops being direct', async (_, files, options, count) => {
+    const { dir, steps } = await deployed({ type: 'tcp' }, { plan: STOP_FIRST, ...options });
+    put(dir.path, { 'home/services/hello': '10300', ...files });
+    expect(await steps()).toEqual(Array(count).fill(expect.stringContaining('direct_services')));
+    // Later releases mark no service.
+    expect(await steps({ version: '0.7.0' })).toEqual([]);
   });
 
-  it('lists the deployers who would lose access to an app that shares a volume', async () => {
-    const { home, steps } = await deployed('0.2.0', {
-      ...running('true'),
-      ties: { dataName: 'db' },
-    });
-    const rest = { may: 'deploy', since: '2026-01-01T00:00:00Z', keys: [], signers: [] };
-    await changeUsers(home, () => [
-      { ...rest, name: 'alice', apps: ['hello'] },
-      { ...rest, name: 'bob', apps: ['hello', 'db'] },
-      { ...rest, name: 'carol', apps: ['hello'], may: 'look' },
-    ]);
-    expect(await steps()).toEqual([
-      expect.stringContaining('mesh access set alice --app hello --app db'),
-    ]);
+  it.each([
+    [{ schedule: '0 3 * * *' }, {}, stepWith('"overlap": true')],
+    [{ schedule: '0 3 * * *', overlap: true }, STOP_FIRST, []],
+    [{ drainTimeoutMs: 10_000 }, STOP_FIRST, stepWith('drainTimeoutMs')],
+    [{ drainTimeoutMs: 10_000 }, {}, []],
+    [{ drainTimeoutMs: 60_000 }, STOP_FIRST, []],
+  ])('checks a version of 0.2.0 with %j and %j', async (fields, plan, expected) => {
+    const { home, steps } = await deployed(fields, { plan });
+    put(home, from020(OTHER_DIGEST));
+    expect(await steps()).toEqual([]);
+    put(home, from020());
+    expect(await steps()).toEqual(expected);
+  });
+
+  it.each([
+    [[{ digest: DIGEST, changes: [] }, { digest: DIGEST }], stepWith('200.html')],
+    [[{ digest: DIGEST, changes: [] }, { digest: OTHER_DIGEST }], []],
+  ])('checks a static site with the history %j', async (history, expected) => {
+    const runtime = { command: 'node', args: [SITE_PLACEHOLDER] };
+    const { steps } = await deployed({ runtime }, { history });
+    expect(await steps()).toEqual(expected);
   });
 
   it('warns about an app that it cannot check, and checks the others', async () => {
-    const { control, steps } = await deployed('0.2.0', running('next', 'start', '-p', '3000'));
-    const apps = async () => [{ app: 'broken', plan: {} }, ...(await control.apps())];
-    const settings = (app) =>
-      app === 'broken' ? Promise.reject(new Error('No.')) : control.settings();
+    const { home, mesh, control } = await deployed({ schedule: '0 3 * * *' });
+    put(home, from020());
+    const apps = async () => [{ app: 'broken' }, ...(await control.apps())];
     const warnings = [];
-    expect(await steps({ apps, settings }, (text) => warnings.push(text))).toHaveLength(1);
+    expect(await upgradeSteps({ ...control, apps }, mesh, (text) => warnings.push(text))).toEqual([
+      { app: 'hello', step: expect.any(String) },
+    ]);
     expect(warnings).toEqual([expect.stringContaining('broken')]);
   });
 });
