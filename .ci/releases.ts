@@ -26,6 +26,7 @@ import { codeOf } from '../machines/kernel/coded-error.ts';
 import { nodeFor, releaseFiles, tarOf, writeRelease } from '../runtime/cli/release/archive.ts';
 import type { ReleaseFile } from '../runtime/cli/release/archive.ts';
 import { serviceUnit, socketUnit } from '../runtime/cli/service/units.ts';
+import { OLDEST_RELEASE } from '../runtime/system/oldest-release.ts';
 import { LICENCES, PACKAGE_LIST, bundleRelease } from './bundle.ts';
 import { ROOT, readManifest } from './manifest.ts';
 
@@ -105,11 +106,19 @@ function completionFor(shell: string): Buffer {
 const HAS_SYSTEMD = '[ -d /run/systemd/system ]';
 /** The dpkg maintainer scripts. They never start the service unasked and never delete user data. */
 const SCRIPTS = {
+  // Refuse before dpkg replaces the files of a running mesh that this version cannot take over from.
+  preinst: `if [ "$1" = upgrade ] && dpkg --compare-versions "$2" lt ${OLDEST_RELEASE} && ${HAS_SYSTEMD} &&
+  systemctl --quiet is-active mesh.service; then
+  echo "The running mesh has version $2, but this version can only replace ${OLDEST_RELEASE} or newer without downtime." >&2
+  echo "Upgrade to ${OLDEST_RELEASE} first. Or stop the mesh with 'systemctl stop mesh.socket mesh.service', install this version, and start both again." >&2
+  exit 1
+fi
+`,
   postinst: `if ${HAS_SYSTEMD}; then
   systemctl daemon-reload
   # Upgrade the running mesh with zero downtime.
   if [ "$1" = configure ] && systemctl --quiet is-active mesh.service; then
-    systemctl reload mesh.service || echo "The reload failed, so the previous version is still running. To retry: systemctl reload mesh" >&2
+    systemctl reload mesh.service || echo "The reload failed, so the previous version is still running. For the cause: journalctl -u mesh. To retry: systemctl reload mesh" >&2
   fi
 fi
 if [ "$1" = configure ] && [ -z "$2" ]; then

@@ -62,8 +62,8 @@ export const CLI_ERRORS = {
   MESH_ERR_CLI_UPGRADE: {
     hint: "Check the mesh's log for the new runtime's error.",
     explain:
-      'The runtime started by `mesh upgrade` did not take over, because its settings are invalid or it exited. The ' +
-      'previous runtime keeps running or restarts, and the instances are not affected.',
+      'The runtime started by `mesh upgrade` did not take over, because it is older than the running one, its ' +
+      'settings are invalid or it exited. The previous runtime keeps running or restarts, and the instances are not affected.',
   },
   MESH_ERR_CLI_SERVICE_MANAGER: {
     hint: 'Check `journalctl -u mesh`, or print the units with `mesh service install --print`.',

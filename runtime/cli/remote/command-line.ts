@@ -13,8 +13,6 @@ export interface NamedFile {
 export interface CommandLine {
   /** The command's name in the command table, such as `ps` or `trust add`, even for an alias. */
   readonly name: string;
-  /** Whether the command was given by an alias, which an older server may not know. */
-  readonly isAlias: boolean;
   readonly operands: readonly string[];
   readonly options: Readonly<Record<string, OptionValue>>;
   readonly out: Output;
@@ -66,7 +64,6 @@ function lineOf(command: Command): CommandLine {
   const options = command.optsWithGlobals<Record<string, OptionValue>>();
   return {
     name,
-    isAlias: name !== found || chain[0]?.args[0] !== chain[1]?.name(),
     operands: command.args,
     options,
     out: new Output({

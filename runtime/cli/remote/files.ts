@@ -5,6 +5,8 @@ import { type z } from 'zod';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { writeAtomically } from '../../system/durable.ts';
+import { OLDEST_RELEASE, isTooOld } from '../../system/oldest-release.ts';
+import { controlError } from '../../system/socket/errors.ts';
 import { VERSION } from '../../system/version.ts';
 import { cliError } from '../errors.ts';
 import { createByteProgress } from '../output/progress.ts';
@@ -37,8 +39,8 @@ export class RemoteFiles implements AsyncDisposable {
   }
 
   /**
-   * `app` is the app that the files are for. Throws MESH_ERR_CLI_HOST, or an error sent by the
-   * server.
+   * `app` is the app that the files are for. Throws MESH_ERR_CLI_HOST, MESH_ERR_CONTROL_TOO_OLD,
+   * or an error sent by the server.
    */
   static async connect(out: Output, host: string, app?: string): Promise<RemoteFiles> {
     const command = meshCommand(['receive', ...(app === undefined ? [] : [app])]);
@@ -52,12 +54,19 @@ export class RemoteFiles implements AsyncDisposable {
       channel[Symbol.dispose]();
       // An ssh failure takes precedence over the missing greeting.
       await run.ended;
-      if (codeOf(error) !== 'MESH_ERR_CLI_TRANSFER') throw error;
-      throw await oldServerError(host);
+      if (codeOf(error) === 'MESH_ERR_CLI_TRANSFER') {
+        await refuseOldServer(host);
+        run.flushStderr();
+      }
+      throw error;
     }
     run.flushStderr();
     const hello = await channel.receive(helloSchema);
-    if (hello === undefined) throw await oldServerError(host);
+    if (hello === undefined) throw closedError();
+    if (isTooOld(hello.version)) {
+      channel[Symbol.dispose]();
+      throw oldServerError(host, hello.version);
+    }
     if (hello.version !== VERSION)
       out.note(
         `${host} has mesh ${hello.version}, but the local version is ${VERSION}. To install it on the server, run: mesh --host ${shellWord(host)} setup`,
@@ -165,13 +174,18 @@ export class RemoteFiles implements AsyncDisposable {
 
 const closedError = () => cliError('MESH_ERR_CLI_TRANSFER', 'The server closed the connection.');
 
-async function oldServerError(host: string) {
-  const { output, flushStderr } = await outputOf(host, meshCommand(['--version']));
-  flushStderr();
-  const version = output.trim().split('\n').at(-1);
-  return cliError(
-    'MESH_ERR_CLI_HOST',
-    `${host} has mesh ${version || 'of an unknown version'}, which cannot receive files from the local version, ${VERSION}.`,
-    { hint: `Install this version on the server with \`mesh --host ${shellWord(host)} setup\`.` },
+const oldServerError = (host: string, version: string) =>
+  controlError(
+    'MESH_ERR_CONTROL_TOO_OLD',
+    `${host} has mesh ${version}, but this version needs ${OLDEST_RELEASE} or newer.`,
+    {
+      hint: `Upgrade the server to ${OLDEST_RELEASE} first. Or stop its mesh, and run: mesh --host ${shellWord(host)} setup`,
+    },
   );
+
+/** For a command that failed before the server could report its version. Throws MESH_ERR_CONTROL_TOO_OLD. */
+export async function refuseOldServer(host: string): Promise<void> {
+  const { output } = await outputOf(host, meshCommand(['--version']));
+  const version = output.trim().split('\n').at(-1) ?? '';
+  if (isTooOld(version)) throw oldServerError(host, version);
 }

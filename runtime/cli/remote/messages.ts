@@ -7,19 +7,17 @@ import { z } from 'zod';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { offerSchema } from './transfer.ts';
 
-/** The server's first message. */
+/** The server's first message. It must parse for every release, so that one that is too old can be named. */
 export const helloSchema = z.object({
   version: z.string(),
   /** See `MeshInfo`. Null if no mesh is running. */
   limits: z.array(z.string()).nullable(),
-  /** The server's `process.arch`. Absent if it has an earlier release or is one of several. */
+  /** The server's `process.arch`. Absent if it is one of several servers. */
   arch: z.string().exactOptional(),
   /** The PATH that the app's latest package uses on this server. */
   programs: z.string().exactOptional(),
   /** Like `arch`, but also sent by one of several servers, because an image needs a processor. */
   imageArch: z.string().exactOptional(),
-  /** Whether `mesh apply` has the option `--previews`. */
-  takesPreviews: z.boolean().exactOptional(),
   /** See `retainedSettingsOf`. */
   kept: z.string().exactOptional(),
   /** The image that the app runs. */

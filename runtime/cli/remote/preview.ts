@@ -2,11 +2,9 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import type { Preview } from '../../deploy/dry-run.ts';
 import { packSource } from '../../deploy/publish.ts';
 import { createRepo } from '../../workload/spore/repo.fs.ts';
-import { cliError } from '../errors.ts';
 import { eventPrinter } from '../output/deploy-events.ts';
 import { withPool } from '../worker-pool.ts';
 import type { CommandLine } from './command-line.ts';
@@ -24,12 +22,6 @@ export async function previewLocally(
     await files[Symbol.asyncDispose]();
     return files;
   });
-  if (hello.takesPreviews !== true)
-    throw cliError(
-      'MESH_ERR_CLI_HOST',
-      `The release of mesh on ${host} cannot preview a project without storing its packages.`,
-      { hint: `Install this version on the server with \`mesh --host ${shellWord(host)} setup\`.` },
-    );
   const isPrebuilt = !needsPacking(source);
   const folder = await mkdtemp(join(tmpdir(), 'mesh-plan-'));
   try {

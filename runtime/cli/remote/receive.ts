@@ -75,6 +75,7 @@ export const run: Run = async (invocation) => {
     };
     await channel.send({
       version: VERSION,
+      // Without this, a client of 0.6.0 refuses `mesh apply --plan`.
       takesPreviews: true,
       limits,
       ...arch,

@@ -1,4 +1,5 @@
 import { errorsOf } from '../../../machines/kernel/coded-error.ts';
+import { OLDEST_RELEASE } from '../oldest-release.ts';
 
 /** Errors in the communication between the `mesh` command and a running mesh. */
 export const CONTROL_ERRORS = {
@@ -16,6 +17,13 @@ export const CONTROL_ERRORS = {
       'Only one mesh can run in a state directory, and a running process holds the lock on ' +
       '`mesh.lock` or is listening on the control socket. The lock is released when that process ' +
       'exits for any reason.',
+  },
+  MESH_ERR_CONTROL_TOO_OLD: {
+    hint: `Upgrade to ${OLDEST_RELEASE} first, or stop the mesh and start this version.`,
+    explain:
+      `A running mesh, or the \`mesh\` on a server, is older than ${OLDEST_RELEASE}, so this version can ` +
+      'neither use it nor replace it without downtime. Once the old mesh is stopped, this version ' +
+      'opens its state directory, whichever release wrote it.',
   },
   MESH_ERR_CONTROL_HOME_UNUSABLE: {
     hint: 'Make the state directory writable for this user, or choose another one with --home.',

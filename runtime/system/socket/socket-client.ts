@@ -25,18 +25,23 @@ interface Call {
   readonly name: string;
   readonly operation: Operation;
   readonly given: readonly unknown[];
+  readonly before: (() => Promise<void>) | undefined;
 }
 
 /**
  * Returns a client for the API served on `socket`. Each call opens its own connection. In addition
  * to the API's own errors, every method can reject with MESH_ERR_CONTROL_UNREACHABLE, _TIMED_OUT,
- * _DISCONNECTED or _BAD_RESPONSE.
+ * _DISCONNECTED or _BAD_RESPONSE. Each call waits for `before`, and is not sent if that rejects.
  */
-export function connectSocket<Api>(socket: string, { program, operations }: SocketApi<Api>): Api {
+export function connectSocket<Api>(
+  socket: string,
+  { program, operations }: SocketApi<Api>,
+  before?: () => Promise<void>,
+): Api {
   const methods = Object.entries<Operation>(operations).map(([name, operation]) => [
     name,
     (...given: unknown[]) => {
-      const call: Call = { program, socket, name, operation, given };
+      const call: Call = { program, socket, name, operation, given, before };
       return operation.timeoutMs === null ? stream(call) : invoke(call, operation.timeoutMs);
     },
   ]);
@@ -44,6 +49,7 @@ export function connectSocket<Api>(socket: string, { program, operations }: Sock
 }
 
 async function invoke(call: Call, timeoutMs: number): Promise<unknown> {
+  await call.before?.();
   const deadline = AbortSignal.timeout(timeoutMs + MARGIN_MS);
   try {
     const response = await send(call, deadline);
@@ -62,6 +68,7 @@ async function invoke(call: Call, timeoutMs: number): Promise<unknown> {
 
 async function* stream(call: Call): AsyncGenerator {
   const signal = call.given[call.operation.takes?.length ?? 1] as AbortSignal | undefined;
+  await call.before?.();
   const response = await send(call, signal);
   if (response.statusCode !== 200) throw await errorIn(response, call);
   response.setEncoding('utf8');

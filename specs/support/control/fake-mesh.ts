@@ -109,7 +109,7 @@ const TREE = treeOf('mesh', [treeOf('mesh/edge'), treeOf('mesh/agents', [], 2)])
 
 const questions = (store: Store) => ({
   info: async () => ({
-    version: '0.1.0',
+    version: '1.0.0',
     pid: process.pid,
     home: '/somewhere/.mesh',
     edgeUrl: 'http://127.0.0.1:8080',

@@ -145,6 +145,8 @@ export const install: Run = async (given) => {
   const folder = unitFolder(service.isSystem);
   const first = await firstStart(invocation, service);
   if (await isListening(homePaths(home).socket)) {
+    // A mesh that is too old is refused here, before its units point to this version.
+    await connectControl(home).info();
     const outcome = await renewUnits(folder, units, home, first);
     // The settings or the program may have changed.
     if (outcome === 'written') return upgrade(invocation);

@@ -1,6 +1,7 @@
 /** Plans the changes that `mesh setup` makes, based on the facts gathered from the server. */
 import semver from 'semver';
 import { addressText } from '../../../edge/listen-address.ts';
+import { OLDEST_RELEASE, isTooOld } from '../../../system/oldest-release.ts';
 import { SYSTEM_CONFIG, SYSTEM_HOME, type Settings } from '../../config.ts';
 import { cliError } from '../../errors.ts';
 import { byteCount, quoted } from '../../../library/commands/output/format.ts';
@@ -197,6 +198,11 @@ function checkProgram(facts: ServerFacts, options: SetupOptions, program: string
     throw setupError(
       `${host} has mesh ${program}, which is newer than the local version, ${version}.`,
       'Upgrade your local `mesh`, then try again.',
+    );
+  if (program !== null && isTooOld(program) && facts.isServing && facts.package === null)
+    throw setupError(
+      `${host} runs mesh ${program}, but this version can only replace ${OLDEST_RELEASE} or newer without downtime.`,
+      `Run the \`mesh setup\` of ${OLDEST_RELEASE} first. Or stop the mesh on the server, and try again: systemctl stop mesh.socket mesh.service`,
     );
   if (facts.package !== null && facts.package !== version)
     throw setupError(

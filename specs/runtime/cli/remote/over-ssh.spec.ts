@@ -36,13 +36,6 @@ describe('mesh --host', () => {
     });
   });
 
-  it('sends the original name of an alias, which older servers know too', async () => {
-    put('ssh', SSH);
-    put('mesh', REMOTE_MESH);
-    const { stdout } = await run('root@alpha', '--json', 'server', 'drain', 'server');
-    expect(stdout).toBe('<node><drain><--json><--><server>');
-  });
-
   it('reports a missing `ssh`, a failed connection and a missing remote `mesh`', async () => {
     const missing = async (...args: string[]) => {
       const { exitCode, stderr } = await run(...args);

@@ -184,6 +184,22 @@ describe('planSetup', () => {
     );
   });
 
+  it.each([
+    ['0.5.0', false, 'install'],
+    ['0.6.0', true, 'renew'],
+  ])('replaces release %s if isServing is %s', (version, isServing, service) => {
+    const current = `mycelium-mesh-${version}-0123abcd`;
+    const facts = { ...SET_UP, current, isServing, ports: new Map() };
+    expect(planSetup(facts, OPTIONS).service).toBe(service);
+  });
+
+  it('refuses to replace a running mesh that is older than 0.6.0', () => {
+    const facts = { ...SET_UP, current: 'mycelium-mesh-0.5.0-0123abcd' };
+    expect(() => planSetup(facts, OPTIONS)).toThrow(
+      errorWith('MESH_ERR_CLI_SETUP', /0\.5\.0.*0\.6\.0/),
+    );
+  });
+
   it('refuses to downgrade to an older release', () => {
     expect(() => planSetup(SET_UP, { ...OPTIONS, version: '1.1.9' })).toThrow(
       errorWith('MESH_ERR_CLI_SETUP', /me@server.*1\.2\.0.*1\.1\.9/),
