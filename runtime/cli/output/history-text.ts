@@ -56,8 +56,8 @@ export function formatHistory(history: readonly Deployment[], nowMs: number): st
 }
 
 /**
- * Describes who deployed the serving code, and the latest change. Deployments by older releases
- * lack this information.
+ * Describes who deployed the serving code, and the latest change. Stored deployments without
+ * `changes` are left out.
  */
 export function formatServing(deployments: readonly Deployment[], nowMs: number): string[] {
   const succeeded = deployments.filter(({ outcome }) => outcome === 'succeeded');

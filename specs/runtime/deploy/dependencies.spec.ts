@@ -17,15 +17,10 @@ const MESH = {
   ]),
 };
 
-function apply(
-  shop: string,
-  assignedAtMs = {},
-  running = { app: 'shop', plan, instances },
-  earlier?,
-) {
+function apply(shop: string, assignedAtMs = {}, running = { app: 'shop', plan, instances }) {
   const text = `[apps]\nshop = { source = "shop", ${shop} }\ndb.source = "db"\nmail.source = "mail"`;
   const times = new Map(Object.entries(assignedAtMs));
-  return stepsWithDependencies(parseProject(text, ''), MESH, [running], times, earlier);
+  return stepsWithDependencies(parseProject(text, ''), MESH, [running], times);
 }
 const restarted = ({ steps }) => steps.filter((one) => one.request.restart).map(({ app }) => app);
 const OLD = { db: STARTED_MS - 1, 'db-admin': STARTED_MS - 1 };
@@ -71,13 +66,6 @@ describe('stepsWithDependencies', () => {
   ])('accepts %s as text, with %i warnings', (value, count) => {
     const { warnings, dependencies } = apply(`env.URL = "${value}"`);
     expect([warnings.length, dependencies.get('shop')]).toEqual([count, []]);
-  });
-
-  it('does not look for addresses in a value that 0.2.0 stored', () => {
-    const earlier = { expansionOf: (_apps, name) => (name === 'OLD' ? 'none' : 'full') };
-    const applied = (name) => apply(`env.${name} = "$MESH_SERVICE_DBB"`, {}, undefined, earlier);
-    expect(applied('OLD').warnings).toEqual([]);
-    expect(() => applied('NEW')).toThrow(errorWith('MESH_ERR_CLI_PROJECT_INVALID', /NEW/));
   });
 
   it.each(['${MESH_SERVICE_DBB}', '$MESH_SERVICE_MAIL'])('refuses %s', (value) => {

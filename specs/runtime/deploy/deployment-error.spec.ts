@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { diagnoseProbe } from '../../../machines/workload/diagnosis.ts';
 import type { Outcome } from '../../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../../../runtime/mesh/control/mesh-control.ts';
 import { deploymentError, hintFor } from '../../../runtime/deploy/deployment-error.ts';
@@ -12,6 +13,13 @@ const hintAfter = (outcome: Outcome, logTail: readonly string[] = []): string | 
   return deploymentError(plan, last as unknown as DeploymentProgress).hint;
 };
 
+const unhealthy = (lastProbe: string) => ({
+  code: 'MESH_ERR_INSTANCE_NOT_HEALTHY',
+  message: '',
+  lastProbe,
+  diagnosis: diagnoseProbe(lastProbe),
+});
+
 describe('hintFor an app that serves TLS', () => {
   it.each([
     ['no valid response (ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION)', /TLSv1\.3/],
@@ -19,8 +27,7 @@ describe('hintFor an app that serves TLS', () => {
     ['no valid response (ERR_SSL_WRONG_VERSION_NUMBER)', /does not speak TLS/],
     ['no valid response (DEPTH_ZERO_SELF_SIGNED_CERT)', /MESH_CERT_FILE/],
   ])('has a hint for %s', (lastProbe, hint) => {
-    const reason = { code: 'MESH_ERR_INSTANCE_NOT_HEALTHY', message: '', lastProbe } as const;
-    expect(hintFor(reason).hint).toMatch(hint);
+    expect(hintFor(unhealthy(lastProbe)).hint).toMatch(hint);
   });
 });
 
@@ -71,20 +78,13 @@ describe('deploymentError', () => {
     ['HTTP 200, but the body was not complete within 2000 ms', /never finishes.*"type": "tcp"/],
     ['no valid response (HPE_INVALID_CONSTANT)', /not speak plain HTTP.*"type": "tcp"/],
     ['connection reset before a response', /not speak plain HTTP/],
-    // A running mesh may be an earlier release, which uses this wording.
-    ['HTTP 200, and the body did not end within 2000 ms', /never finishes.*"type": "tcp"/],
-    ['no valid answer (HPE_INVALID_CONSTANT)', /not speak plain HTTP.*"type": "tcp"/],
   ])('has a hint for the health check result %s', (lastProbe, hint) => {
-    const reason = { code: 'MESH_ERR_INSTANCE_NOT_HEALTHY', message: '', lastProbe };
-    expect(hintFor(reason).hint).toMatch(hint);
+    expect(hintFor(unhealthy(lastProbe)).hint).toMatch(hint);
   });
 
-  it.each([
-    'the instance cannot have its own network namespace',
-    'it cannot have a network of its own',
-  ])('suggests passt if %s', (text) => {
-    const message = `Port 3000 is taken, and ${text}: pasta is missing.`;
-    expect(hintFor({ code: 'MESH_ERR_INSTANCE_EXITED', message }).hint).toContain('passt');
+  it('suggests passt if an instance cannot have its own network', () => {
+    const reason = { code: 'MESH_ERR_INSTANCE_EXITED', diagnosis: { code: 'no_network' } };
+    expect(hintFor({ ...reason, message: '' }).hint).toContain('passt');
   });
 
   it('does not point to a newer deployment if the app was removed', () => {
@@ -93,16 +93,12 @@ describe('deploymentError', () => {
   });
 
   it('explains which port to use if a running program does not listen on PORT', () => {
-    const reason = {
-      code: 'MESH_ERR_INSTANCE_NOT_HEALTHY',
-      message: 'It never answered.',
-      lastProbe: 'connection refused',
-    };
+    const reason = unhealthy('connection refused');
     expect(hintFor(reason).hint).toMatch(/port in PORT.*"type": "worker"/);
     const taken = { ...reason, code: 'MESH_ERR_INSTANCE_PORT_HIJACKED' };
     expect(hintFor(taken).hint).toContain('ss -ltnp');
     const lastProbe = 'connection refused: it listens on port 4173, but PORT is 20000';
-    expect(hintFor({ ...reason, lastProbe }).hint).toContain('"port": 4173');
+    expect(hintFor(unhealthy(lastProbe)).hint).toContain('"port": 4173');
   });
 });
 
@@ -131,15 +127,14 @@ describe('failureDetails', () => {
 
 describe('the hints for an image', () => {
   const exited = { code: 'MESH_ERR_INSTANCE_EXITED', exitCode: 1 };
-  const unhealthy = { code: 'MESH_ERR_INSTANCE_NOT_HEALTHY' };
   it.each([
     [exited, 'command'],
     [{ ...exited, exitCode: 0 }, 'mayExit = true'],
     [{ ...exited, logTail: ['mkdir: Permission denied'] }, 'user'],
     [{ ...exited, logTail: ['no such table: users'] }, 'command'],
-    [{ ...unhealthy, lastProbe: 'connection refused' }, 'port'],
-    [{ ...unhealthy, lastProbe: 'HTTP 404' }, 'health.path'],
-    [{ ...unhealthy, lastProbe: 'no valid response' }, 'type = "tcp"'],
+    [unhealthy('connection refused'), 'port'],
+    [unhealthy('HTTP 404'), 'health.path'],
+    [unhealthy('no valid response (HPE_INVALID_CONSTANT)'), 'type = "tcp"'],
   ])('refer to apps.toml, not to Procfile or mesh.json, after %j', (reason, words) => {
     const last = { deployment: { outcome: 'failed' }, reason: { message: '', ...reason } };
     const { hint } = deploymentError({ app: 'a', generation: 1 }, { ...last, isImage: true });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { legacyDifferences, parseEnvFile } from '../../../runtime/deploy/env-file.ts';
+import { parseEnvFile } from '../../../runtime/deploy/env-file.ts';
 import { errorWith, thrownBy } from '../../support/thrown-code.ts';
 
 const { raw } = String;
@@ -68,24 +68,5 @@ describe('parseEnvFile', () => {
     const error = thrownBy(() => read(lines));
     expect(error).toEqual(errorWith('MESH_ERR_CLI_INPUT', warning));
     expect(JSON.stringify(error)).not.toContain('hush');
-  });
-});
-
-describe('legacyDifferences', () => {
-  const warningsFor = (lines: string) => legacyDifferences(ABOVE + lines, '.env', read(lines));
-
-  it.each([
-    'KEY=hush$USER',
-    'KEY=hush#2',
-    raw`KEY="\\hush"`,
-    'KEY=${NONE:-hush}',
-    raw`KEY="\thush"`,
-  ])('names the variable in %j, but not its value', (line) => {
-    expect(warningsFor(line)).toEqual([expect.stringContaining('read KEY differently')]);
-    expect(warningsFor(line).join()).not.toContain('hush');
-  });
-
-  it('returns no warning if the old and new parsers agree', () => {
-    expect(warningsFor(`A=b # c\nB='$USER#'\nC="d\\ne"`)).toEqual([]);
   });
 });

@@ -1,11 +1,9 @@
 import { hash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { DatabaseSync } from 'node:sqlite';
 import { expect, it } from 'vitest';
 import { exportProject, formatExport } from '../../../runtime/deploy/export.ts';
 import { deployCall } from '../../../runtime/deploy/deploy-call.ts';
 import { applyProject, deployFolder } from '../../../runtime/index.ts';
-import { homePaths } from '../../../runtime/system/home.ts';
 import { deploymentOf, meshWorld } from '../../support/mesh/world.ts';
 import { put } from '../../support/scratch.ts';
 import { expectRefusal } from '../../support/thrown-code.ts';
@@ -31,7 +29,6 @@ async function sharedRepository() {
     mesh,
     write,
     folder,
-    paths: homePaths(world.home),
     apply: (text: string, control = mesh) =>
       applyProject(control, { text, file: world.file('apps.toml') }),
     run: (app: string, options = {}) => deployFolder(mesh, { app, folder, ...options }),
@@ -152,11 +149,13 @@ it('applies the old gate until an instance with the new one serves', async () =>
   expect(await answers('staging')).toEqual([401, 'v1', 401]);
 });
 
-it('keeps the gate in the package beside an older server, and does not promote it', async () => {
+it("does not promote a package's gate to a running app", async () => {
   await using world = await sharedRepository();
   const { mesh, apply, answers, settled } = world;
-  const info = async () => ({ ...(await mesh.info()), olderServers: ['beta'] });
-  await apply(table('shop') + table('staging', gateFor('ann')), { ...mesh, info });
+  await apply(table('shop'));
+  world.write('v1', { basicAuth: [login('ann')] });
+  await apply(table('staging'));
+  world.write('v1');
   expect((await mesh.settings('staging')).gate).toBeUndefined();
   expect(await answers('staging')).toEqual([401, 'v1', 401]);
 
@@ -170,38 +169,14 @@ it('keeps the gate in the package beside an older server, and does not promote i
   expect(plan.warnings).toEqual([expect.stringContaining('shop keeps the edge.basicAuth')]);
   await settled(plan);
   expect(await answers('shop')).toEqual([401, 401, 'v1']);
-
-  // Release 0.5.0 would admit ann. It routes by this pattern, and adopts instances by this file.
-  const [{ url, instance }] = await mesh.endpoints('shop');
-  expect(url).not.toMatch(/^(?:https?|unix|h2c):/i);
-  const stored = JSON.parse(readFileSync(`${world.paths.instances}/${instance}/settings.json`));
-  expect((stored.gated ?? stored).type).toBe('worker');
-
-  // That release routes to additional ports without looking at the scheme.
-  world.write('v2', { basicAuth: [login('ann')] });
-  const withPort = await apply(table('shop', `ports.admin = "auto"\n${gateFor('bob')}`));
-  expect(withPort.apps[0].changes).toContain('use edge.basicAuth of the package');
-  expect(await answers('shop')).toEqual([401, 401, 'v2']);
-  const gate = { basicAuth: [login('ann')] };
-  const stricter = mesh.run({ app: 'shop', digest: await world.digestOf('shop'), gate });
-  await expect(stricter).rejects.toThrow('additional ports');
 });
 
-it('leaves release 0.5.0 no configuration with which it could start a gated app', async () => {
+it("stores a project's gate for an app with additional ports and a gate in its package", async () => {
   await using world = await sharedRepository();
-  await world.apply(table('staging'));
-  await world.apply(table('staging', gateFor('ann')));
-
-  expect((await world.mesh.endpoints('staging'))[0].url).toMatch(/^HTTP:/);
-  expect((await world.mesh.settings('staging')).secrets).toEqual([]);
-  using db = new DatabaseSync(world.paths.fabric, { readOnly: true });
-  const secrets = db
-    .prepare(
-      `SELECT key FROM deployments LEFT JOIN configurations USING (app, restart)
-       LEFT JOIN json_each(configuration, '$.secrets')`,
-    )
-    .all();
-  expect(secrets.map(({ key }) => key)).toEqual(Array(2).fill('MESH_GATE_NEEDS_A_NEWER_RELEASE'));
+  world.write('v1', { basicAuth: [login('ann')] });
+  await world.apply(table('shop', `ports.admin = "auto"\n${gateFor('bob')}`));
+  expect((await world.mesh.settings('shop')).gate).toEqual({ basicAuth: [login('bob')] });
+  expect(await world.answers('shop')).toEqual([401, 401, 'v1']);
 });
 
 it('leaves a stopped app stopped if its first start with a gate fails', async () => {

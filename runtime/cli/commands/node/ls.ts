@@ -18,7 +18,6 @@ const roleOf = ({ isVoter, hasStore, isLeading }: MachineView): string =>
 const releaseOf = ({ version, commit }: MachineView): string =>
   commit === null ? (version ?? '-') : `${version ?? '-'} (${commit})`;
 
-/** Older releases do not report when a server was last seen. */
 function lastSeenOf({ isHere, heardAt, heardBy }: MachineView): string {
   if (isHere) return 'here';
   return heardAt ? `${age(heardAt, Date.now())} ago by ${heardBy}` : '-';
