@@ -1,9 +1,6 @@
 /** Makes PHP's built-in server, whose defaults suit development, behave like a web server. */
 
-/**
- * Asks for the router in a manifest's arguments. PHP ignores the setting, so the package also runs on
- * a server with an earlier release, which would not replace a placeholder.
- */
+/** Asks for the router in a manifest's arguments. PHP itself ignores the setting. */
 export const PHP_ROUTER_SETTING = 'mesh.router=1';
 /** For a command that the user wrote, the router hides private files and changes nothing else. */
 const HIDE_SETTING = 'mesh.router=hide';

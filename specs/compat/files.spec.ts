@@ -1,4 +1,4 @@
-/** Single files that 6ed500aa and 19930594 wrote. The root was made for this spec, and no mesh has it. */
+/** Single files that 6ed500aa wrote. The root was made for this spec, and no mesh has it. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
@@ -7,7 +7,6 @@ import { readRoots } from '../../runtime/coordinator/built-in/roots.fs.ts';
 import { openPeerStore } from '../../runtime/gossip/store/peer-store.sqlite.ts';
 import { Tallies } from '../../runtime/mesh/usage/tallies.sqlite.ts';
 import { systemClock as clock } from '../../runtime/system/clock.system.ts';
-import { earlierRelease } from '../../runtime/workload/earlier-release.fs.ts';
 import { scratch } from '../support/scratch.ts';
 
 const WRITTEN_MS = 1_798_230_100_000;
@@ -43,14 +42,4 @@ it('reads roots.json of format 1', async () => {
     roots: [{ id: '03d1dae4d7b33a90', secret: expect.stringMatching(/^2c487469f036a5a3/) }],
     revoked: [],
   });
-});
-
-it('reads earlier-release.json of format 1', () => {
-  const earlier = earlierRelease(join(import.meta.dirname, '19930594'), (about) =>
-    expect.unreachable(about),
-  );
-  const digest = '4fa848a187e0c0713e88117fc94ee8ae7986da566750b42441358e704db4203c';
-  expect(earlier.isFrom020({ app: 'lang', digest })).toBe(true);
-  expect(earlier.expansionOf(['job'], 'T_J', '$MESH_SERVICE_DB')).toBe('none');
-  expect(earlier.expansionOf(['job'], 'T_J', '$MESH_SERVICE_SHOP')).toBe('full');
 });

@@ -84,6 +84,6 @@ it('a copied state directory cannot take the identity of a running server', () =
 it('a release reports a state directory that a newer release wrote', () => {
   using folder = scratch();
   const paths = homePaths(folder.path);
-  writeFileSync(folder.file('home.json'), '{"version":2,"path":"/","release":"9.0.0"}');
+  writeFileSync(folder.file('home.json'), '{"version":3,"path":"/","release":"9.0.0"}');
   expect(() => checkHome(paths)).toThrow(errorWith('MESH_ERR_CONTROL_HOME_UNUSABLE', '9.0.0'));
 });

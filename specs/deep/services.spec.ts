@@ -13,7 +13,6 @@ import { createProcesses } from '../../runtime/workload/process/processes.execa.
 import { freePort } from '../support/mesh/free-port.ts';
 import { deploymentOf, meshWorld } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
-import { put } from '../support/scratch.ts';
 import { errorWith } from '../support/thrown-code.ts';
 import { eventually } from '../support/until.ts';
 
@@ -164,14 +163,6 @@ describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
     await once(other, 'connection');
     await world.mesh().stopApp('db-leaving');
     expect(await answer).toBe('nobody');
-  });
-
-  it('keeps a TCP service of an earlier release listening on its address', async () => {
-    await using world = await servicesWorld();
-    const port = await freePort();
-    await world.restart(() => put(world.home, { 'services/db': String(port) }));
-    await world.run('db', { type: 'tcp' });
-    expect((await world.mesh().status('db')).instances).toMatchObject([{ port }]);
   });
 
   it('changes if another process has taken its port', async () => {

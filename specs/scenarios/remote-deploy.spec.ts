@@ -14,8 +14,7 @@ const SERVICE = (text: string): string =>
   `require('http').createServer((_, answer) => answer.end('${text}')).listen(process.env.PORT, '127.0.0.1');`;
 
 /** The first sweep adds its mark at some time during these specs, so the mark is left out. */
-const filesInRepo = ({ home }): string[] =>
-  readdirSync(join(home, 'repo')).filter((name) => name !== '.swept-since');
+const filesInRepo = ({ home }): string[] => readdirSync(join(home, 'repo'));
 
 describe('mesh --host', needsSshd, () => {
   let server: SshServer;

@@ -120,7 +120,6 @@ export class Packages {
       for (const [app, digest] of this.#last) if (!stored.has(digest)) this.#last.delete(app);
       for (const { versions } of this.#references.values())
         for (const digest of versions.keys()) stored.delete(digest);
-      if (!this.#repo.isSweptFor(UNUSED_RETENTION_MS)) return;
       await attemptAll(stored, (digest) => this.#remove(digest, UNUSED_RETENTION_MS));
     });
   }

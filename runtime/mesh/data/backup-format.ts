@@ -4,7 +4,7 @@
  *     state/      the state directory, without files specific to one server or one run
  *     data/APP/   each app's volume, from whichever server stores it
  *
- * The current format is 1.
+ * Format 2 added sparse files. In format 3, the state directory has version 2 of `home.json`.
  */
 import { createHash } from 'node:crypto';
 import { constants, existsSync, readFileSync, statSync } from 'node:fs';
@@ -24,9 +24,7 @@ import { snapshot } from '../../workload/data/snapshot.ts';
 import { MIGRATIONS } from '../../workload/fabric/schema.ts';
 import type { MeshParts } from '../compose.ts';
 
-export const FORMATS = { format: 1, fabric: MIGRATIONS.length } as const;
-/** The format of a backup with sparse files, which earlier releases would restore without them. */
-export const SPARSE_FORMAT = 2;
+export const FORMATS = { format: 3, fabric: MIGRATIONS.length } as const;
 
 /**
  * Top-level entries of the state directory to exclude. Everything else is saved, so that new files

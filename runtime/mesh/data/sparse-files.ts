@@ -8,8 +8,7 @@ import { basename, join } from 'node:path';
 import { isSparse } from '../../workload/data/copy.worker.ts';
 import { TRANSFER_TIMEOUT_MS as timeout } from './data-control.ts';
 
-/** Resolves to whether the backup in `folder` has any sparse files. */
-export async function packSparseFiles(folder: string): Promise<boolean> {
+export async function packSparseFiles(folder: string): Promise<void> {
   const { execa } = await import('execa');
   for (const name of await readdir(join(folder, 'data'))) {
     const options = { cwd: join(folder, 'data', name), timeout };
@@ -27,7 +26,6 @@ export async function packSparseFiles(folder: string): Promise<boolean> {
       input: Buffer.from(paths.join(''), 'latin1'),
     });
   }
-  return existsSync(join(folder, 'sparse'));
 }
 
 export async function unpackSparseFiles(folder: string): Promise<void> {

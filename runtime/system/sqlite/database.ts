@@ -281,7 +281,7 @@ export class Database {
     });
   }
 
-  /** Atomically saves a copy for rolling back to the previous release. */
+  /** Atomically saves a copy of the file as it was before the migration. */
   #saveCopy(path: string): void {
     if (existsSync(path)) return;
     const partial = `${path}.${process.pid}.tmp`;

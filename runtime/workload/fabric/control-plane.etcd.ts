@@ -4,6 +4,7 @@
  *     wanted/…              desired state: budgets, plans, deployments, agents and slots;
  *                           every write is a compare-and-swap on `wanted/fence`
  *     wanted/last/SERVER    the server's last write, to find out if an unanswered one was applied
+ *     wanted/once/NAME      a migration of the desired state has been applied
  *     reported/SERVER/…     the server's endpoints and slot reports; expire with its lease
  *     here/SERVER           the server is alive, and how to reach it; expires with its lease
  *     jobs/APP              the latest scheduled run of a cron job that a server has claimed
@@ -158,7 +159,14 @@ export class EtcdControlPlane {
     return this.#serialized(() => this.#decide(work));
   }
 
-  async #decide<Result>(work: (db: Database) => Result): Promise<Result> {
+  /** Like `decide`, but does nothing if any server has already committed a decision with this name. */
+  decideOnce(name: string, work: (db: Database) => void): Promise<void> {
+    return this.#serialized(() =>
+      this.#decide(work, `${this.#options.prefix}/wanted/once/${name}`),
+    );
+  }
+
+  async #decide<Result>(work: (db: Database) => Result, onceKey?: string): Promise<Result> {
     const { prefix, server } = this.#options;
     const lastKey = `${prefix}/wanted/last/${server}`;
     const fenceKey = `${prefix}/wanted/fence`;
@@ -197,12 +205,17 @@ export class EtcdControlPlane {
         key: `${prefix}/wanted/${key}`,
         value,
       }));
+      if (onceKey !== undefined) write.push({ key: onceKey, value: server });
       if (write.length > 0)
         write.push({ key: fenceKey, value: server }, { key: lastKey, value: id });
 
       try {
         const response = await this.#etcd.transact({
-          unchanged: { [fenceKey]: this.#fence, [lastKey]: this.#last },
+          unchanged: {
+            [fenceKey]: this.#fence,
+            [lastKey]: this.#last,
+            ...(onceKey && { [onceKey]: 0 }),
+          },
           write,
           otherwiseRead: `${prefix}/wanted/`,
         });
@@ -218,6 +231,7 @@ export class EtcdControlPlane {
         this.#replaceDesiredState(response.found);
         const appliedId = response.found.find(({ key }) => key === lastKey)?.value ?? '';
         if (tried.has(appliedId)) return tried.get(appliedId) as Result;
+        if (response.found.some(({ key }) => key === onceKey)) return undefined as Result;
         failure = 'other writers kept winning';
         failures = 0;
         const nowMs = performance.now();

@@ -106,7 +106,7 @@ function execSteps(
   { instance, pid }: NonNullable<InstanceImage['joins']>,
 ): string[] {
   // Only the running instance's secret files and certificate are mounted.
-  // An earlier release may have stored those secret files in another place.
+  // The runtime that started it may have stored those secret files in another place.
   const secrets = [dirname(image.secrets), ...secretFolders(spec.env['MESH_HOME_ID'] ?? '')].map(
     (parent) => join(parent, instance),
   );

@@ -29,16 +29,6 @@ export class RepoFolder {
     this.#onRemoved = onRemoved;
   }
 
-  /**
-   * Whether the first call for this repository was at least `ageMs` ago. Earlier releases kept
-   * packages forever, so the time before an upgrade does not count towards a package's age.
-   */
-  isSweptFor(ageMs: number): boolean {
-    const mark = join(this.#dir, '.swept-since');
-    if (!existsSync(mark)) writeFileSync(mark, '', { mode: 0o600 });
-    return !isYounger(mark, ageMs);
-  }
-
   async digests(): Promise<string[]> {
     const names = (await readdir(this.#dir)).filter((name) => name.endsWith(SUFFIX));
     return names.map((name) => name.slice(0, -SUFFIX.length)).filter(isDigest);

@@ -288,20 +288,17 @@ function confinementOf(
     files,
     own,
     socket,
-    version,
     ...of
   }: Pick<Confinement, 'user' | 'data' | 'hosts' | 'visible'> &
     Pick<InstalledFiles, 'files' | 'own'> & {
       readonly instance: string;
       readonly socket: string | null;
-      readonly version: Version;
     },
 ): Confinement {
   const destDir = join(instances, instance);
   const boundary = BOUNDARY.map(([name]) => join(instances, name));
   const state = hiddenFromApps({ home, instances });
-  const keys =
-    of.user === null ? hiddenKeys(home, version, [...state, ...(of.visible ?? [])]) : null;
+  const keys = of.user === null ? hiddenKeys(home, 'app', [...state, ...(of.visible ?? [])]) : null;
   return {
     ...of,
     hidden: [...(keys?.folders ?? []), ...state],
@@ -433,7 +430,6 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
           own,
           data,
           socket,
-          version: { app, digest },
           visible,
           ...hosts,
         }),

@@ -50,7 +50,7 @@ export interface FilesPayload {
 
 export interface DigestPayload {
   readonly task: 'digest';
-  /** The full path of the file. A running process of an earlier release sends this key. */
+  /** The full path of the file. A running 0.6.0 sends this key after npm has replaced its files. */
   readonly place: string;
   readonly identity: FileIdentity;
   readonly file: ListedFile;

@@ -1,9 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { execute } from '../../../runtime/system/execute.ts';
 import { ensureHome } from '../../../runtime/system/home.ts';
-import { createFabric } from '../../../runtime/workload/fabric/fabric.sqlite.ts';
 import { hiddenKeys, recordHiddenKeys } from '../../../runtime/workload/hidden-keys.fs.ts';
 import { findSandbox, sandboxSteps } from '../../../runtime/workload/process/sandbox.ts';
 import { needs } from '../../support/needs.ts';
@@ -12,7 +10,7 @@ import { put, scratch } from '../../support/scratch.ts';
 afterEach(() => void vi.unstubAllEnvs());
 
 describe('hidden keys', () => {
-  it('exempts only the versions that were deployed before the upgrade', async () => {
+  it('are those of SSH, signing and TLS, but a build keeps those of SSH', async () => {
     using dir = scratch();
     vi.stubEnv('HOME', dir.path).stubEnv('XDG_CONFIG_HOME', '');
     put(dir.path, { '.ssh/id': '', '.config/mycelium-mesh/key': '', 'tls/key': '' });
@@ -20,31 +18,15 @@ describe('hidden keys', () => {
       dir.file(name),
     );
     const paths = ensureHome(dir.file('state'));
-    const [old, next] = ['old', 'next'].map((app) => ({ app, digest: 'a'.repeat(64) }));
-    for (const version of [old, next]) {
-      const fabric = createFabric({ path: paths.fabric, clock: systemClock });
-      const nutrients = { cpuMilli: 0, memoryMb: 0 };
-      await fabric.registerAgent({ node: 'node-1', ...nutrients });
-      await fabric.publishPlan({
-        ...version,
-        version: '1.0.0',
-        min: 1,
-        max: 1,
-        nutrients,
-        strategy: 'blue_green',
-      });
-      await fabric.close();
-      await recordHiddenKeys(paths, [tls], systemClock);
-    }
+    await recordHiddenKeys(paths, [tls]);
 
-    expect(hiddenKeys(paths.home, old, [])).toEqual({ folders: [signing], files: [] });
-    expect(hiddenKeys(paths.home, next, [])).toEqual({ folders: [ssh, signing], files: [tls] });
+    expect(hiddenKeys(paths.home, 'app', [])).toEqual({ folders: [ssh, signing], files: [tls] });
     expect(hiddenKeys(paths.home, 'build', [])).toEqual({ folders: [signing], files: [tls] });
-    expect(hiddenKeys(paths.home, next, [dir.file('tls')]).files).toEqual([]);
+    expect(hiddenKeys(paths.home, 'app', [dir.file('tls')]).files).toEqual([]);
 
     writeFileSync(dir.file('state/hidden-keys.json'), '{');
-    await recordHiddenKeys(paths, [tls], systemClock);
-    expect(hiddenKeys(paths.home, old, []).folders).toContain(ssh);
+    await recordHiddenKeys(paths, [tls]);
+    expect(hiddenKeys(paths.home, 'app', []).files).toEqual([tls]);
   });
 
   it('makes a hidden file unreadable in the sandbox', needs('bwrap'), async () => {

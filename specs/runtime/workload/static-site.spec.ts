@@ -85,26 +85,6 @@ describe('the static file server', () => {
     expect(await pages.short('/models/mesh.json')).toBe('200 { "vertices": [] }');
   });
 
-  it('resolves paths as an earlier release did for the sites that it deployed', async () => {
-    const files = {
-      'index.html': 'home',
-      'cart.html': 'cart',
-      'a/index.html': 'a',
-      '.env': 'secret',
-    };
-    using pages = await site(files, '--index-fallback');
-    const wanted = {
-      '/shop/1': '200 home',
-      '/cart': '200 home',
-      '/cart.html': '200 cart',
-      '/a': '200 a',
-      '/a.png': '404 Not found',
-      '/.env': '404 Not found',
-    };
-    for (const [path, response] of Object.entries(wanted))
-      expect(await pages.short(path), path).toBe(response);
-  });
-
   it.each([
     [`200 ${SHELL}`, { 'index.html': SHELL, 'verify.html': '' }],
     ['200 Shop <script>', { 'index.html': 'Shop <script>', 'js/a.js': 'history.pushState()' }],

@@ -1,4 +1,4 @@
-import { mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, utimesSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { Packages } from '../../../../runtime/mesh/apps/packages.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
@@ -171,13 +171,9 @@ describe('Packages', () => {
     expect(at.stored()).toEqual(left);
   });
 
-  it('counts the 30 days from the upgrade for a package of an earlier release, and logs its removal', async () => {
+  it('logs the removal of an unused package', async () => {
     await using at = await world();
     await at.store(1);
-    rmSync(`${at.folder}/.swept-since`);
-    at.age(400);
-    await at.packages.sweep();
-    expect([at.stored(), at.logged]).toEqual([[1], []]);
     at.age(31);
     await at.packages.sweep();
     expect([at.stored(), at.logged]).toEqual([[], [expect.stringContaining(digestOf(1))]]);

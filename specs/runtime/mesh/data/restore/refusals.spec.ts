@@ -1,7 +1,7 @@
 /** restic is replaced with a script, which lists one backup and restores it from a folder. */
 import { chmodSync, existsSync, mkdirSync } from 'node:fs';
 import { beforeEach, expect, it, vi } from 'vitest';
-import { FORMATS, SPARSE_FORMAT } from '../../../../../runtime/mesh/data/backup-format.ts';
+import { FORMATS } from '../../../../../runtime/mesh/data/backup-format.ts';
 import { writeBackupSettings } from '../../../../../runtime/mesh/data/backup-settings.ts';
 import { findBackup, restoreMesh, withAppData } from '../../../../../runtime/mesh/data/restore.ts';
 import { outcomeOf } from '../../../../support/durable-world.ts';
@@ -24,10 +24,10 @@ beforeEach(() => {
 });
 
 it.each([
-  [SPARSE_FORMAT, FORMATS.fabric, 'resolved'],
+  [FORMATS.format, FORMATS.fabric, 'resolved'],
   [1, 1, 'resolved'],
-  [SPARSE_FORMAT + 1, FORMATS.fabric, REFUSED],
-  [SPARSE_FORMAT, FORMATS.fabric + 1, REFUSED],
+  [FORMATS.format + 1, FORMATS.fabric, REFUSED],
+  [FORMATS.format, FORMATS.fabric + 1, REFUSED],
 ])(
   'findBackup checks whether backup format %i with database version %i is supported',
   async (format, fabric, outcome) => {
