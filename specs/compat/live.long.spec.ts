@@ -6,16 +6,16 @@ import { ROOM_OPTIONS, listMachine, startRooms } from '../support/keyed/rooms.ts
 import { needs } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
-import { checkOut } from './releases.ts';
+import { PREVIOUS_RELEASE, checkOut } from './releases.ts';
 
 afterEach(() => void vi.unstubAllGlobals());
 
-describe('live actors of 0.4.0', needs('an earlier release'), () => {
+describe('live actors of the previous release', needs('an earlier release'), () => {
   let old;
   beforeAll(() => {
     const folder = scratch();
-    const load = createRequire(`${checkOut('9cba17ac', folder.path)}/`);
-    old = { ...load('./runtime/actors.ts'), ...load('./runtime/live/client.ts') };
+    const load = createRequire(`${checkOut(PREVIOUS_RELEASE, folder.path)}/`);
+    old = { ...load('./runtime/actors.ts'), ...load('./runtime/library/live/client.ts') };
     return () => folder[Symbol.dispose]();
   });
 

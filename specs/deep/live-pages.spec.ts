@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { checkLiveSeeds } from '../simulation/live/command.ts';
 import { startRooms } from '../support/keyed/rooms.ts';
 import { needs } from '../support/needs.ts';
-import { NIGHTLY, repetitions } from '../support/repetitions.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { partsOf } from '../support/seed-ranges.ts';
 
 const SEEDS_PER_TEST = 25;
@@ -37,12 +37,5 @@ describe('live pages', needs('git', 'an earlier release'), () => {
     const answers = (await Promise.all(polls)).join();
     expect(answers).toContain('MESH_ERR_LIVE_UNAVAILABLE');
     expect(answers).not.toContain('isLast');
-  });
-
-  // This tests the generator of the specs above.
-  it('break the rules in 0.5.0', NIGHTLY, async () => {
-    const { all } = await checkLiveSeeds({ seeds: 60, modes: ['previous'] });
-    for (const rule of ['true-view', 'sender', 'own-ids', 'presence'])
-      expect(/^Broken rules.*/m.exec(all)?.[0]).toContain(rule);
   });
 });

@@ -220,7 +220,7 @@ function presenceFor(tree: Tree, parts: TreeParts, supervisor: string, graceMs?:
   return all.get(supervisor);
 }
 
-/** An owner with an older library does not say whether a transition took the event. */
+/** If no receipt was stored with an applied event, it is unknown whether a transition took it. */
 const responseWith = ({ isHandled = true, rev = 0 }: Receipt): Response =>
   Response.json({ isHandled, rev });
 

@@ -29,7 +29,7 @@ interface Visit {
   readonly key: string;
   /** As plain JSON. */
   readonly user: string;
-  /** When the ID of its `mesh.joined` was stored or renewed. Release 0.5.0 does not set it. */
+  /** When the ID of its `mesh.joined` was stored or renewed. The visits that 0.5.0 stored lack it. */
   readonly atMs?: number;
   /** The event that may not have been sent yet. */
   readonly due?: 'mesh.joined' | 'mesh.left' | undefined;

@@ -2,7 +2,7 @@
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 
-const MODES = ['current', 'mixed', 'previous'];
+const MODES = ['current', 'mixed'];
 const PROGRAM = fileURLToPath(new URL('seeds-program.ts', import.meta.url));
 
 /** Resolves to the exit code and the report. */

@@ -2,7 +2,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { seeded } from '../../support/seeded.ts';
 import { finish, resetClock, runFor, sleep } from '../commands/virtual-time.ts';
-import { ACCEPTED } from './accepted.ts';
 import { BUFFERING, GATES, PROXIES } from './proxies.ts';
 import {
   CONTEXT,
@@ -36,7 +35,6 @@ export const work = { ms: 0 };
 export class History {
   readonly trace: string[] = [];
   readonly reached = new Set<string>();
-  readonly accepted = new Set<string>();
   readonly broken = new Map<string, string>();
   readonly #random;
   readonly #mode;
@@ -90,12 +88,6 @@ export class History {
     if (!this.broken.has(rule)) this.broken.set(rule, details);
   }
 
-  /** Whether this difference is allowed, which it is only beside a current release. */
-  #accepts(difference: keyof typeof ACCEPTED): boolean {
-    if (this.#mode === 'mixed') this.accepted.add(ACCEPTED[difference]);
-    return this.#mode === 'mixed';
-  }
-
   #anyRelease = () =>
     this.#releases[this.#mode === 'mixed' ? this.#pick('current', 'previous') : this.#mode];
 
@@ -111,21 +103,18 @@ export class History {
       ...sometimes({ log: { keepMs: 5000 } }),
       ...sometimes({ restart: 'permanent' }),
       ...sometimes({ resume: { from: 'snapshot', history: 3, parts: true } }),
-      // A server of 0.5.0 skips `allow` for such an actor once it has finished.
-      ...(this.#mode !== 'mixed' &&
-        pick({}, sometimes({ resume: { from: 'snapshot', beginAnew } }))),
+      ...pick({}, sometimes({ resume: { from: 'snapshot', beginAnew } })),
     };
     const extras = { padding: pick('', '', 'é'.repeat(5000)), hasBoard: pick(false, true) };
     const viewMs = pick(0, 0, 4, 30);
-    const seesState = this.#mode === 'current';
     const options = {
       events: EVENTS,
       view: (context, user, state) => {
         work.ms += viewMs;
         if (this.#isViewBroken && context.answers.length % 2) throw new Error('The view fails.');
-        return viewOf(context, user, seesState && state.matches('reveal'), extras);
+        return viewOf(context, user, state.matches('reveal'), extras);
       },
-      allow: (context, user, state) => mayPlay(context, user, seesState && state.hasTag('public')),
+      allow: (context, user, state) => mayPlay(context, user, state.hasTag('public')),
       presence: pick(false, { graceMs: 500 }, { graceMs: 2000 }),
       recheckMs: pick(4000, 300_000, 300_000),
     };
@@ -154,7 +143,6 @@ export class History {
       servers,
       isAlone: servers === 1,
       extras,
-      seesState,
     };
   }
 
@@ -188,10 +176,8 @@ export class History {
 
   #open(): void {
     const browser = this.#pick(...this.#browsers);
-    let release = this.#anyRelease();
+    const release = this.#anyRelease();
     const isBuffered = BUFFERING.includes(browser.proxy);
-    if (isBuffered && release.isPrevious && this.#accepts('oldPage'))
-      release = this.#releases.current;
 
     const send = this.#world.fetchAs(() => this.#userOf(browser), browser);
     this.reached.add(`proxy ${browser.proxy}`);
@@ -205,7 +191,7 @@ export class History {
     const ref = release.connect(`${browser.origin}/1`, { fetch });
     const name = `tab ${this.#tokens++} of browser ${this.#browsers.indexOf(browser)}`;
     this.#pages.add({ name, browser, release, ref, ...ref.subscribe(() => {}) });
-    this.#note('a tab opens', `${name} ${release.isPrevious ? '0.5.0' : ''} ${browser.proxy}`);
+    this.#note('a tab opens', `${name} ${release.isPrevious ? 'previous' : ''} ${browser.proxy}`);
   }
 
   /** Resolves with the receipt, or with nothing. */
@@ -243,7 +229,7 @@ export class History {
 
     for (let tries = 0; tries < 5; tries++, await sleep(200)) {
       const { status = 500 } = await fetch('http://raw.test/1', init).catch(() => ({}));
-      if (status === 422 && type === 'answer' && !this.#accepts('sharedId'))
+      if (status === 422 && type === 'answer')
         this.#break('own-ids', `${token} is refused because of another event`);
       if (status === 200 && type === 'answer' && user !== OUTSIDER)
         if (!this.#acknowledged.has(token)) this.#acknowledged.set(token, replacements);
@@ -450,9 +436,9 @@ export class History {
 
   /** What a page must show, computed from the stored snapshot and the browser's session. */
   #expected({ browser }, { status, value, context }) {
-    const { seesState, extras } = this.#setup;
+    const { extras } = this.#setup;
     const user = this.#userOf(browser);
-    const isReveal = seesState && value === 'reveal';
+    const isReveal = value === 'reveal';
     if (!user || !mayPlay(context, user, isReveal)) return undefined;
     return { status, value, context: viewOf(context, user, isReveal, extras) };
   }
@@ -460,8 +446,6 @@ export class History {
   #faultOfPage(page, stored): string | undefined {
     const { connection, status, value, context } = page.ref.getSnapshot();
     if (connection === 'closed' && !this.#setup.spec.restart && status === 'done') return undefined;
-    if (connection === 'closed' && this.#mayBeReplaced() && this.#accepts('replacedActor'))
-      return undefined;
     if (!stored.context)
       return status === 'done' || !page.browser.session ? undefined : `${page.name} is not done`;
 
@@ -503,8 +487,7 @@ export class History {
   /** Makes a page send an event or renew its stream. A send alone must show the sender's view. */
   async #probe(page): Promise<void> {
     const type = this.#pick('answer', 'ignored', 'invalid', 'renewal');
-    const isOld = page.release.isPrevious && this.#accepts('oldPage');
-    if (type === 'renewal' || isOld) {
+    if (type === 'renewal') {
       this.#note('a renewal', page.name);
       if (this.#setup.options.recheckMs > SETTLE_MS) page.ref.reconnect();
       return;
@@ -537,8 +520,7 @@ export class History {
     }
 
     if (faults['true-view']) this.#break('true-view', faults['true-view']);
-    else if (faults.presence && !(this.#mayBeReplaced() && this.#accepts('replacedActor')))
-      this.#break('presence', faults.presence);
+    else if (faults.presence) this.#break('presence', faults.presence);
   }
 
   async #checkEvents(): Promise<void> {
@@ -546,9 +528,7 @@ export class History {
     const tokens = stored?.context?.answers.map(({ token }) => token) ?? [];
     for (const [at, token] of tokens.entries()) {
       if (tokens.indexOf(token) < at) this.#break('once', `${token} was applied twice`);
-      // A server of 0.5.0 skips `allow` for what it takes for a retry.
-      if (token.startsWith(OUTSIDER) && !this.#accepts('sharedId'))
-        this.#break('allowed', `${token} was applied`);
+      if (token.startsWith(OUTSIDER)) this.#break('allowed', `${token} was applied`);
     }
     for (const [{ name }, sent] of this.#sent) {
       // A deletion forgets the event IDs, so a late copy of an earlier event reaches the successor.
@@ -567,7 +547,7 @@ export class History {
     for (const [token, replacements] of this.#acknowledged) {
       if (tokens.includes(token) || replacements < this.#replacements) continue;
       if (token.startsWith('token')) this.#break('once', `${token} is lost`);
-      else if (!this.#accepts('sharedId')) this.#break('own-ids', `${token} is lost`);
+      else this.#break('own-ids', `${token} is lost`);
     }
   }
 

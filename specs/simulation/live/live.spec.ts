@@ -1,5 +1,5 @@
 /**
- * A few seeds for `npm test`. `specs/deep/live-pages.spec.ts` runs more, also beside 0.5.0.
+ * A few seeds for `npm test`. `specs/deep/live-pages.spec.ts` runs more, also beside the previous release.
  * @module-tag slow
  */
 import { expect, it } from 'vitest';

@@ -1,9 +1,8 @@
 /** Checks a range of seeds and prints the report. It replaces the timers of its process, and takes its options as JSON. */
 import { createHash } from 'node:crypto';
 import { enableCompileCache } from 'node:module';
-import { ROOT, checkOut } from '../../compat/releases.ts';
+import { PREVIOUS_RELEASE, ROOT, checkOut } from '../../compat/releases.ts';
 import { scratch } from '../../support/scratch.ts';
-import { PREVIOUS_RELEASE } from '../commands/command.ts';
 import { clock, owners, useVirtualTime } from '../commands/virtual-time.ts';
 import { History, work } from './history.ts';
 import { loadRelease } from './world.ts';
@@ -37,7 +36,7 @@ function printCounts(title: string, names: readonly string[]): void {
 async function main({ firstSeed, seeds, seconds, modes, isTraced }): Promise<number> {
   using folder = scratch();
   const releases = { current: await loadRelease(ROOT) };
-  if (modes.some((mode) => mode !== 'current')) {
+  if (modes.includes('mixed')) {
     const previous = await loadRelease(checkOut(PREVIOUS_RELEASE, folder.path));
     releases.previous = { ...previous, isPrevious: true };
   }
@@ -47,15 +46,14 @@ async function main({ firstSeed, seeds, seconds, modes, isTraced }): Promise<num
     for (const mode of modes) {
       const history = new History(seed, mode, releases);
       await history.play();
-      const { trace, reached, accepted, broken } = history;
-      results.push({ reached: [...reached], accepted: [...accepted], broken: [...broken.keys()] });
+      const { trace, reached, broken } = history;
+      results.push({ reached: [...reached], broken: [...broken.keys()] });
       if (isTraced) print(trace.join('\n'));
       for (const [rule, details] of broken) print(`Seed ${seed} in ${mode}, ${rule}: ${details}`);
     }
 
   const all = (field) => results.flatMap((result) => result[field]);
   printCounts('Histories that reach each situation', all('reached'));
-  printCounts('Accepted', all('accepted'));
   printCounts('Broken rules', all('broken'));
   const failures = results.filter(({ broken }) => broken.length > 0).length;
   const { user, system } = process.cpuUsage();

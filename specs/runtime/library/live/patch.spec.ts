@@ -56,24 +56,23 @@ describe('diff', () => {
         a,
       );
       const [before, after] = [a, b].map((list) => ({ list, text: JSON.stringify(list) }));
-      const changes = sent(diff(before, after, true));
+      const changes = sent(diff(before, after));
       expect(changes.reduce((all, one) => apply(all, one), sent(before))).toEqual(sent(after));
     });
     await fc.assert(property, { numRuns: 500 });
   });
 
-  it('sends only an insertion or a deletion, if the client can splice', () => {
+  it('sends only an insertion or a deletion', () => {
     const list = () => Array.from({ length: 200 }, (_, id) => ({ id }));
     const text = 'a'.repeat(99);
     const after = { list: [...list().slice(1), 7], cut: list().toSpliced(5, 99), text: `b${text}` };
     const before = { list: list(), cut: list(), text };
-    expect(diff(before, after, true)).toEqual([
+    expect(diff(before, after)).toEqual([
       [['list'], '~', [0, 1, []]],
       [['list'], '+', [7]],
       [['cut'], '~', [5, 99, []]],
       [['text'], '~', [0, 0, 'b']],
     ]);
-    expect(diff(before, after).map(([, how]) => how)).not.toContain('~');
   });
 
   it('sends only what was added to a string or an array', () => {
@@ -127,7 +126,7 @@ it('`diff` keeps the order of keys', () => {
   ])
     for (const wrap of [(view) => ({ view }), inList]) {
       const [before, after] = [{ a: 1, b: 2 }, next].map(wrap);
-      const changed = diff(before, after, true).reduce((all, one) => apply(all, one), before);
+      const changed = diff(before, after).reduce((all, one) => apply(all, one), before);
       expect(JSON.stringify(changed)).toBe(JSON.stringify(after));
     }
   expect(diff({ 2: 0, a: 0 }, { 1: 0, 2: 0, b: 0 })).toHaveLength(3);
