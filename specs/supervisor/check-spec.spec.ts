@@ -107,8 +107,16 @@ describe('checkSupervisorSpec', () => {
     );
   });
 
-  it.each(['suspend', 'hold'])('accepts onMisfit: %s, which overrides the default', (onMisfit) => {
-    const resume = { from: 'snapshot', onMisfit, remember: false };
+  it('refuses any other onMisfit than `suspend` and `fresh`', () => {
+    const resume = { from: 'snapshot', onMisfit: 'hold', remember: false };
+    expect(thrownBy(() => checkSupervisorSpec(worker({ resume })))).toMatchObject({
+      code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+      details: { field: 'resume.onMisfit' },
+    });
+  });
+
+  it('accepts onMisfit: suspend, which overrides the default', () => {
+    const resume = { from: 'snapshot', onMisfit: 'suspend', remember: false };
     checkSupervisorSpec(worker({ resume }));
     expect([onMisfitOf(resume), onMisfitOf({ ...resume, onMisfit: undefined })]).toEqual([
       'hold',

@@ -104,7 +104,7 @@ describe('children of simple_one_for_one without an id', () => {
   });
 });
 
-describe('a machine that handles the legacy `stop` and `resume` events', () => {
+describe('a machine that handles plain `stop` and `resume` events', () => {
   let saves = 0;
   const savingMachine = setup({
     types: typesOf<{ context: { seen: string[] } }>(),
@@ -119,22 +119,25 @@ describe('a machine that handles the legacy `stop` and `resume` events', () => {
     },
   });
 
-  it.each([
-    { options: {}, saved: 0, seen: [] },
-    { options: { legacyStopAndResume: true }, saved: 1, seen: ['resume'] },
-  ])(
-    'receives them only with legacyStopAndResume (options: $options)',
-    async ({ options, saved, seen }) => {
-      saves = 0;
-      const journal = new MemoryJournal();
-      const spec = child('a', { logic: savingMachine, resume: 'snapshot' });
-      const world = await SupervisedWorld.up([spec], {}, { journal, ...options });
-      await world.notify('a', 'hello');
-      const next = await SupervisedWorld.up([spec], {}, { journal, ...options });
-      await settle();
-      expect(next.tree.snapshotOf('root/a')).toMatchObject({ context: { seen } });
-      await next.tree.stop();
-      expect(saves).toBe(saved);
-    },
-  );
+  it('receives neither from its supervisor', async () => {
+    const journal = new MemoryJournal();
+    const spec = child('a', { logic: savingMachine, resume: 'snapshot' });
+    const world = await SupervisedWorld.up([spec], {}, { journal });
+    await world.notify('a', 'hello');
+    const next = await SupervisedWorld.up([spec], {}, { journal });
+    await settle();
+    expect(next.tree.snapshotOf('root/a').context.seen).toEqual([]);
+    await next.tree.stop();
+    expect(saves).toBe(0);
+  });
+
+  it('does not start with the removed option `legacyStopAndResume`, even without a logger', async () => {
+    const options = { legacyStopAndResume: true, logger: undefined };
+    const start = async () =>
+      SupervisedWorld.up([child('a', { logic: savingMachine })], {}, options);
+    await expect(start()).rejects.toMatchObject({
+      code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+      hint: expect.stringContaining('mesh.stop'),
+    });
+  });
 });

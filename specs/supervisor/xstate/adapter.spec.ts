@@ -103,14 +103,6 @@ describe('stopCommandOf', () => {
       undefined,
     ]);
   });
-
-  it('returns the legacy `stop` for a machine that reaches a final state on it', () => {
-    const ending = { open: { on: { stop: 'closed' } }, closed: { type: 'final' } } as const;
-    const endless = { open: { on: { stop: 'closed' } }, closed: {} } as const;
-    const commandOf = (states: object) =>
-      stopCommandOf(createMachine({ initial: 'open', states }))?.type;
-    expect([commandOf(ending), commandOf(endless)]).toEqual(['stop', undefined]);
-  });
 });
 
 describe('actor termination', () => {

@@ -256,9 +256,18 @@ describe('modelTests with a system under test', () => {
       states: { low: { on: { up: 'high' } }, high: {}, last: { type: 'history' } },
     };
     const lamp = createMachine({ initial: 'on', states: { on, off: { on: { back: 'on.last' } } } });
-    const samples = ['up', 'off', 'back'].map((type) => ({ type }));
-    const { cases } = modelTests(lamp, { samples, sut: idle });
+    const events = ['up', 'off', 'back'].map((type) => ({ type }));
+    const { cases } = modelTests(lamp, { events, sut: idle });
     expect(cases.map(({ name }) => name)).toContain('off: back → on.high');
+  });
+
+  it('refuses `samples` in place of `events`, and does not guess the events instead', () => {
+    const bell = createMachine({ on: { ring: {} } });
+    const samples = [{ type: 'ring' }];
+    expect(() => modelTests(bell, { samples })).toThrow(
+      expect.objectContaining({ code: 'MESH_ERR_CHART_MODEL' }),
+    );
+    expect(modelTests(bell, { samples, events: samples }).cases).not.toEqual([]);
   });
 
   it('has a finite graph for a machine that stores the time', () => {
