@@ -5,7 +5,7 @@
  * In `keyed-4`, it has the items 1 and 2, a receipt for the id `a`, and a reply from in between for the id `b`.
  * In `keyed-parts`, it and the durable `shop/one` have `largeItem()`, in records of format 2.
  * `specs/deep/keyed/postgres.spec.ts` opens the dumps of the same. `keyed-refs` holds actors of `refs.mjs`,
- * and `keyed-4-nested` and `keyed-5` those of `nested.mjs`.
+ * and `keyed-4-nested` and `keyed-5` those of `nested.mjs`. `keyed-6` is only a dump, because version 6 changes no SQLite file.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';

@@ -277,26 +277,6 @@ describe('a keyed actor', () => {
     expect(await app.logAt(KID)).toEqual(['early']);
   });
 
-  it("does not give out a child's path while an earlier release runs actors", async () => {
-    await using world = clusterWorld();
-    const node = await world.store.join({ name: 'old', leaseMs: 60_000 });
-    const versions = { 'app/other': '', '//commands': '' };
-    await world.store.heartbeat({
-      node,
-      inbox: node,
-      leaseMs: 60_000,
-      versions,
-      awake: 0,
-      commitMs: 0,
-    });
-    const { tree } = await world.start('new', () =>
-      specOf('keyed', { a: wrapped(kid, ['invoke']) }),
-    );
-    tree.send(ACTOR, { type: 't.ask' });
-    await world.run(1000);
-    expect(world.rows('SELECT path FROM mesh_dead_letter')).toEqual([{ path: ACTOR }]);
-  });
-
   it("gets a child machine's new event type only from the release that has it", async () => {
     const specWith = (type) => () =>
       specOf('keyed', {

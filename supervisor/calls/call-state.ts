@@ -1,6 +1,6 @@
 /**
  * The progress of a call. It is a field of its promise's own snapshot, so it is stored, fitted and
- * restored at any depth, and an earlier release sees a plain promise.
+ * restored at any depth.
  */
 export const CALL_FAILED = 'MESH_ERR_SUPERVISOR_CALL_FAILED';
 

@@ -1,7 +1,7 @@
 /**
  * Keeps the first reply or receipt for an event ID of a durable actor that is not keyed. An outcome is
  * stored as one more entry among the actor's IDs. It therefore expires with them, and every journal
- * and every earlier release keeps it.
+ * keeps it.
  */
 import type { EventObject } from 'xstate';
 import { CodedError, codeOf, errorMessage } from '../../machines/kernel/coded-error.ts';

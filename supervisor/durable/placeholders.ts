@@ -13,10 +13,7 @@ export const PATH_MARK = 'mesh$$path';
 export const MARK_PREFIX = 'mesh$$';
 const ESCAPE = 'mesh$$:';
 
-/**
- * Where a value is stored. A key is escaped only where it would be misread, so that older releases
- * can read everything else.
- */
+/** Where a value is stored. A key is escaped only where it would be misread. */
 export type Position = 'context' | 'event' | 'other';
 
 type Fields = Readonly<Record<string, unknown>>;

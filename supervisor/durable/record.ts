@@ -64,7 +64,7 @@ export interface DurableRecord {
   /** These two are a keyed actor's `StateTimes`. Every step writes them, so the label is left out. */
   readonly stateSinceMs?: number | undefined;
   readonly olderStates?: StateTimes['older'];
-  /** After a repair, the label to which they belong. An earlier release repairs without changing them. */
+  /** After a repair, the label to which they belong. Repairs before 0.6.0 left them unchanged. */
   readonly repairedState?: string | undefined;
   /** For each promise or timer that finished during a shutdown, its messages. See `repeated-work.ts`. */
   readonly sent?: Readonly<Record<string, SentMessage[]>> | undefined;

@@ -20,10 +20,7 @@ export const isOtherType = (storedHash: number | undefined, type: string): boole
 const DIGITS = ' \t\n\r';
 const HASH_DIGITS = 10;
 
-/**
- * Appends hashes to JSON as whitespace. Earlier releases ignore that, whereas they would count more
- * elements towards the limit on an actor's IDs.
- */
+/** Appends hashes to JSON as whitespace, so they do not count towards the limit on an actor's IDs. */
 export function withTypeHashes(json: string, hashes: readonly number[] = []): string {
   let text = json;
   let previous: number | undefined;

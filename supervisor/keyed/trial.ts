@@ -2,9 +2,9 @@
  * Lets a release take part in the cluster before it may run actors. During its trial, the process
  * sends, asks and reads, but owns no slot, so a release that is reverted has written no state.
  *
- * Meanwhile an earlier release runs the actors. It would ignore an event type that it lacks, and an
- * earlier library saves no outcomes. Such an event is therefore queued in this process until the
- * actor's slot has moved, and so are all later events for that actor.
+ * Meanwhile an earlier release runs the actors. It would ignore an event type that it lacks. Such an
+ * event is therefore queued in this process until the actor's slot has moved, and so are all later
+ * events for that actor.
  */
 import type { Asks } from '../delivery/asks.ts';
 import { eventRefused, timedOut } from '../durable/acknowledgements.ts';
@@ -102,7 +102,7 @@ export class TrialGate {
     send: QueuedMessage['send'],
   ): boolean | undefined {
     const { path, outcomeAt } = message;
-    if (this.#closed.size + this.#running.size + this.#count === 0 && !outcomeAt) return undefined;
+    if (this.#closed.size + this.#running.size + this.#count === 0) return undefined;
 
     const isQueued = this.#queued.has(path) || this.#mustWait({ kind, type, message, send });
     const isAwaited = message.replyTo ?? outcomeAt ?? (isQueued && message.deadlineMs < Infinity);
@@ -141,14 +141,12 @@ export class TrialGate {
   #mustWait({ kind, type, message }: QueuedMessage): boolean {
     if (kind.firstSlot === UNREGISTERED) return true;
     const running = this.#running.get(kind.path);
-    const isNew = running && isNewEvent(kind.events, running.events, type);
-    if (isNew && this.#closed.has(kind)) return true;
-    if (!isNew && (!message.outcomeAt || this.#scope.pollMs === Infinity)) return false;
+    if (!running || !isNewEvent(kind.events, running.events, type)) return false;
+    if (this.#closed.has(kind)) return true;
 
-    const older = this.#hostsOf(kind)?.filter(({ versions }) => {
-      const id = versions[releaseKey(kind.path)];
-      return id === undefined || (isNew && id === running.id);
-    });
+    const older = this.#hostsOf(kind)?.filter(
+      ({ versions }) => versions[releaseKey(kind.path)] === running.id,
+    );
     if (older?.length === 0) return false;
     const inbox = this.#member.owner?.slots.inboxes[slotOf(kind, message.path)];
     return !older || inbox === undefined || older.some((host) => host.inbox === inbox);
@@ -227,7 +225,7 @@ export class TrialGate {
 
     if (!address) message.reject(timedOut(message.path));
     if (!this.#warned.has(kind) && this.#warned.add(kind)) {
-      const warning = `An event ${type} for ${message.path} timed out and was not stored, because it had to wait until this release runs the actor. The release that runs it lacks an event type, or uses an earlier version of the library.`;
+      const warning = `An event ${type} for ${message.path} timed out and was not stored, because it had to wait until this release runs the actor. The release that runs it lacks an event type.`;
       logger?.({ level: 'warn', message: warning });
     }
     return true;
@@ -237,7 +235,7 @@ export class TrialGate {
 /** A parent's wildcard may forward a type that only the new release's child machines name. */
 function isNewEvent(events: Kind['events'], running: Kind['events'], type: string): boolean {
   if (acceptsEvent(events, type) && !acceptsEvent(running, type)) return true;
-  // Earlier versions of the library did not list the events of child machines.
+  // A release that was stored before 0.5.0 does not list the events of child machines.
   const listsChildren = running?.some((descriptor) => descriptor.startsWith('//'));
   const isNamed = running?.includes(type) || running?.includes(`//${type}`);
   return Boolean(listsChildren && !isNamed && events?.includes(`//${type}`));

@@ -115,7 +115,7 @@ const EXEMPT = [
   // It runs only during a backlog, and REQUEST_SEARCH limits the messages that it reads.
   'requested',
   // These read no table that grows.
-  'addTables postWith countWith clearAttempts outdated listen unlisten isListening notify presence close',
+  'addTables postWith countWith clearAttempts listen unlisten isListening notify presence close',
   // It runs no statement.
   'createSplitter',
 ].flatMap((names) => names.split(' '));

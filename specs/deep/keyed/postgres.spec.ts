@@ -28,7 +28,8 @@ import {
   openJournal,
 } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
 import { importActors } from '../../../runtime/library/storage/postgres/import.postgres.ts';
-import { MIGRATIONS } from '../../../runtime/library/storage/postgres/schema.postgres.ts';
+import { LIBRARY, MIGRATIONS } from '../../../runtime/library/storage/postgres/schema.postgres.ts';
+import { VERSION } from '../../../runtime/system/version.ts';
 import { dayOf, nestedShop } from '../../compat/nested.mjs';
 import { openPostgresStore } from '../../../runtime/library/storage/postgres/store.postgres.ts';
 import { storedRecords } from '../../../runtime/library/storage/keyed/stored-records.ts';
@@ -71,6 +72,9 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
 
   const sql = async (text) => (await admin.query(text.replaceAll('@.', `${schema}.`))).rows;
   const open = (options) => openPostgresStore({ url: server.url, schema }, options);
+  const createTables = async (version) =>
+    (await open({ migrations: MIGRATIONS.slice(0, version) })).close();
+  const versionOfTables = async () => (await sql('SELECT max(version) FROM @.mesh_schema'))[0].max;
   const everywhere = (tree) => Promise.all(ORDERS.map((path) => itemsOf(tree, path)));
   const sendAll = (tree, event) =>
     Promise.all(ORDERS.map((path) => tree.sendDurably(path, event, { timeoutMs: HOUR })));
@@ -305,16 +309,16 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       expect(cause.hint).toContain('stopOnSignals');
     });
 
-    it('stay with a process that is connected, is of an older release, or predates a database restart', async () => {
+    it('stay with a process that is connected, has never held its lock, or predates a database restart', async () => {
       await start({ name: 'live' });
       await holdsLock(1);
       await addDead('dead', 'extract(epoch FROM pg_postmaster_start_time())::text');
-      await addDead('older', `''`);
+      await addDead('pooled', `''`);
       await addDead('restarted', `'1'`);
       const store = await open();
       onTestFinished(() => store.close());
       expect(await store.evictDisconnected()).toEqual(['dead']);
-      expect(await names()).toEqual(['live', 'older', 'restarted']);
+      expect(await names()).toEqual(['live', 'pooled', 'restarted']);
     });
 
     it('stay with a live process, which withdraws its mark until it has reconnected', async () => {
@@ -730,25 +734,72 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await expect(start()).rejects.toMatchObject({ code: 'MESH_ERR_JOURNAL_SCHEMA_NEWER' });
   });
 
-  it('migrate tables of version 1, which `mesh cluster ls` reads as they are', async () => {
-    await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
-    const reader = await open({ creates: false });
-    expect((await reader.overview()).failing).toEqual([]);
-    expect([(await reader.overview()).heldCount, await reader.find('', 1)]).toEqual([0, []]);
-    await reader.close();
+  it('migrate tables of version 1, after which only the programs of version 5 and later start', async () => {
+    await createTables(1);
     await start();
-    expect(await sql('TABLE @.mesh_schema')).toEqual([
-      { version: 1, oldest: 1 },
-      { version: 2, oldest: 1 },
-      { version: 3, oldest: 1 },
-      // A release on trial also migrates, so `oldest` cannot be raised without deferring that step.
-      { version: 4, oldest: 1 },
-      { version: 5, oldest: 1 },
-    ]);
-    await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
+    expect(await versionOfTables()).toBe(MIGRATIONS.length);
+    await createTables(5);
+    await expect(createTables(4)).rejects.toMatchObject({ code: 'MESH_ERR_JOURNAL_SCHEMA_NEWER' });
   });
 
-  it("store a held actor's messages so that a release without holds reads them in order", async () => {
+  it('store the version of their library with each process', async () => {
+    await start();
+    expect(await sql('SELECT library FROM @.mesh_node')).toEqual([{ library: LIBRARY }]);
+    expect(LIBRARY).toBe(VERSION.split('.', 2).join('.'));
+  });
+
+  it.each([1, 4, 5])(
+    'are shown by a command in tables of version %i, which then have version 5',
+    async (version) => {
+      await createTables(version);
+      const { stdout } = await mesh(['cluster', 'ls', server.url, '--schema', schema], {});
+      expect(stdout).toContain('Suspended actors: 0');
+      expect(await versionOfTables()).toBe(5);
+    },
+  );
+
+  it('are read in a read-only database of version 5, but not in an older one', async () => {
+    const url = `${server.url}?options=-c%20default_transaction_read_only=on`;
+    const openReadOnly = () => openPostgresStore({ url, schema }, { creates: false });
+    await createTables(4);
+    await expect(openReadOnly()).rejects.toMatchObject({
+      code: 'MESH_ERR_CLUSTER_SETUP',
+      cause: { code: '25006' },
+    });
+    await createTables(5);
+    await (await openReadOnly()).close();
+  });
+
+  it('do not migrate tables of version 4 while a process has a lease in them', async () => {
+    await createTables(4);
+    await sql(`INSERT INTO @.mesh_node (name, lease_until)
+      VALUES ('old', now() + interval '1 hour'), ('dead', now() - interval '1 hour')`);
+    for (const creates of [true, false])
+      await expect(open({ creates })).rejects.toMatchObject({
+        code: 'MESH_ERR_CLUSTER_SETUP',
+        details: { names: ['old'] },
+      });
+    expect(await versionOfTables()).toBe(4);
+
+    await sql(`DELETE FROM @.mesh_node WHERE name = 'old'`);
+    await start();
+  });
+
+  it('give up a migration that waits for a dump, because every commit would wait behind it', async () => {
+    await createTables(5);
+    const dump = await admin.connect();
+    onTestFinished(() => dump.release(true));
+    await dump.query(`BEGIN; LOCK ${schema}.mesh_node IN ACCESS SHARE MODE`);
+    await expect(start()).rejects.toMatchObject({
+      code: 'MESH_ERR_CLUSTER_UNAVAILABLE',
+      cause: { code: '55P03' },
+    });
+
+    await dump.query('COMMIT');
+    await start();
+  });
+
+  it("keep a suspended actor's messages in order", async () => {
     const first = await start();
     await itemsOf(first, ORDER);
     await first.stop();
@@ -899,7 +950,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     /** Creates the tables of version 1, a role that may write all of them, and one that may read one. */
     async function grantVersionOne() {
       const [app, reader] = [`app_${schema}`, `reader_${schema}`];
-      await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
+      await createTables(1);
       await sql(`CREATE ROLE ${app} LOGIN; CREATE ROLE ${reader}; GRANT USAGE ON SCHEMA ${schema} TO ${app};
         ${GRANT} ${schema} TO ${app}; GRANT SELECT ON @.mesh_actor TO ${reader}`);
       return { app, reader };
@@ -908,7 +959,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     it("keep working after the owner's migration, which grants nothing to a narrower role", async () => {
       const { app, reader } = await grantVersionOne();
       await expect(as(app)).rejects.toMatchObject({
-        code: 'MESH_ERR_CLUSTER_UNAVAILABLE',
+        code: 'MESH_ERR_CLUSTER_SETUP',
         cause: { code: '42501' },
       });
       await sql(`ALTER DEFAULT PRIVILEGES IN SCHEMA ${schema} GRANT TRIGGER ON TABLES TO ${app}`);
@@ -921,61 +972,40 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       ).toEqual([{ table_name: 'mesh_actor' }]);
     });
 
-    it("keep working on 0.3.0's tables, without receipts and the release check", async () => {
+    it.each([4, 5])(
+      'do not start on tables of version %i until the owner has started once',
+      async (version) => {
+        const { app } = await grantVersionOne();
+        await createTables(version);
+        for (const owns of [true, false])
+          await expect(as(app, { owns })).rejects.toMatchObject({
+            code: 'MESH_ERR_CLUSTER_SETUP',
+            hint: expect.stringContaining('the role that owns the schema'),
+          });
+        expect(await versionOfTables()).toBe(version);
+
+        await (await start({ owns: false })).stop();
+        expect(await itemsOf(await as(app), ORDER)).toEqual([]);
+      },
+    );
+
+    it('take commands in tables of version 5, but not in older ones', async () => {
       const { app } = await grantVersionOne();
-      await (await open({ migrations: MIGRATIONS.slice(0, 3) })).close();
-      const warnings = [];
-      const tree = await startTree(shopOf(), {
-        journal: postgresJournal({ url: server.url.replace('mesh@', `${app}@`), schema }),
-        checkRelease: true,
-        logger: ({ level, message }) => level === 'warn' && warnings.push(message),
+      const url = server.url.replace('mesh@', `${app}@`);
+      await createTables(4);
+      await expect(openPostgresStore({ url, schema }, { creates: false })).rejects.toMatchObject({
+        code: 'MESH_ERR_CLUSTER_SETUP',
+        hint: expect.stringContaining('the role that owns the schema'),
       });
-      trees.push(tree);
-      const once = { id: 'a', timeoutMs: HOUR };
-      const calls = await Promise.allSettled([
-        tree.sendDurably(ORDER, add(1), { ...once, until: 'applied' }),
-        tree.ask(ORDER, { type: 'get' }, once),
-        tree.sendDurably(ORDER, add(2), once),
-      ]);
-      const code = 'MESH_ERR_CLUSTER_SETUP';
-      expect(calls.map(({ reason }) => reason?.code)).toEqual([code, code, undefined]);
-      expect(await itemsOf(tree, ORDER)).toEqual([2]);
-      expect(warnings[0]).toMatch(/^This release was not checked.*version 3.*owns the schema/);
-      // It saves the outcomes of other processes as soon as the owner has migrated the tables.
-      const owner = await start({ owns: false });
-      const apply = () => owner.sendDurably(ORDER, add(3), { ...once, id: 'b', until: 'applied' });
-      await apply();
-      expect(await apply()).toMatchObject({ isDuplicate: true, isHandled: true });
+      await createTables(5);
+      const { stdout } = await mesh(['cluster', 'ls', url, '--schema', schema], {});
+      expect(stdout).toContain('Suspended actors: 0');
     });
 
-    it("keep working on 0.5.0's tables, and say what those lack", async () => {
+    it('do not join tables that have no grants, as 0.3.0 left them, until the owner has started once', async () => {
       const { app } = await grantVersionOne();
-      await (await open({ migrations: MIGRATIONS.slice(0, 4) })).close();
-      const warnings = [];
-      const tree = await startTree(nestedShop, {
-        journal: postgresJournal({ url: server.url.replace('mesh@', `${app}@`), schema }),
-        logger: ({ level, message }) => level === 'warn' && warnings.push(message),
-      });
-      trees.push(tree);
-      expect(warnings).toEqual([
-        expect.stringMatching(/keep crashing.*version 4.*owns the schema/),
-      ]);
-
-      await tree.sendDurably(ORDER, { type: 'pay' }, { until: 'applied', timeoutMs: HOUR });
-      const aged = { state: 'open', olderThanMs: 0 };
-      expect(await tree.cluster.count('shop/order', aged)).toMatchObject([{ actors: 1 }]);
-      expect(await tree.cluster.pause({ supervisor: 'shop/order', ...aged })).toMatchObject({
-        applied: 1,
-      });
-      expect(await tree.cluster.list('shop/order', { failing: true })).toEqual([]);
-    });
-
-    it('do not join tables that 0.3.0 left without grants, until the owner has started once', async () => {
-      const { app } = await grantVersionOne();
-      for (const version of [2, 3, 4])
-        await sql(
-          `${MIGRATIONS[version - 1].sql}; INSERT INTO @.mesh_schema VALUES (${version}, 1)`,
-        );
+      for (const [at, step] of MIGRATIONS.entries().drop(1))
+        await sql(`${step.sql}; INSERT INTO @.mesh_schema VALUES (${at + 1}, ${step.oldest})`);
       await expect(as(app)).rejects.toMatchObject({ code: 'MESH_ERR_CLUSTER_SETUP' });
       expect(await sql('TABLE @.mesh_node')).toEqual([]);
       await (await open()).close();
@@ -1132,19 +1162,30 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
   it('keep an actor from a dump of format 3 paused, with its parked messages in order', async () => {
     await restoreDump('keyed-3');
     const tree = await start();
-    const group = { supervisor: 'shop/order', state: 'open', isHeld: true };
+    const group = { supervisor: 'shop/order', state: 'open', suspended: true };
     expect(await tree.cluster.resume(group, { timeoutMs: HOUR })).toMatchObject({ applied: 1 });
     expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
   });
 
-  it('list the ages and failures in a dump of format 5', async () => {
-    await restoreDump('keyed-5');
+  it.each([5, 6])('list the ages and failures in a dump of format %i', async (version) => {
+    await restoreDump(`keyed-${version}`);
+    expect(await versionOfTables()).toBe(version);
     const { cluster } = await start({ owns: false }, nestedShop);
     const [first] = await cluster.list('shop/order', { state: 'open' });
     expect(first).toMatchObject({ state: 'open.paid', sinceMs: dayOf(0) });
     expect(await cluster.list('shop/order', { failing: true })).toMatchObject([
       { path: 'shop/order/2', failure: expect.stringContaining('out of paper') },
     ]);
+  });
+
+  it('are checked in a dump of format 1 as it is, and shown by a command', async () => {
+    await restoreDump('51a473f9');
+    const journal = postgresJournal({ url: server.url, schema });
+    expect(await Array.fromAsync(storedRecords(journal))).toHaveLength(2);
+    expect(await versionOfTables()).toBe(1);
+
+    const { stdout } = await mesh(['cluster', 'show', ORDER, server.url, '--schema', schema], {});
+    expect(JSON.parse(stdout).snapshot.context.items).toEqual([1]);
   });
 
   it('return the stored outcomes from a dump of format 4', async () => {

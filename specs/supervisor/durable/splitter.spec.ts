@@ -7,7 +7,6 @@ import { databaseOf } from '../../../runtime/library/storage/journal/journal.sql
 import { storedRecords } from '../../../runtime/library/storage/keyed/stored-records.ts';
 import { isConsistentSnapshot, notebook } from '../../support/keyed/notebook.ts';
 import { journalInMemory, problemsOf, shopOf } from '../../support/keyed/shop.ts';
-import { clusterWorld } from '../../support/keyed/world.ts';
 import { scratch } from '../../support/scratch.ts';
 
 const PARTS = { from: 'snapshot', parts: true };
@@ -279,23 +278,6 @@ describe('resume.parts beside other features', () => {
       code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
       message: expect.stringContaining('resume.parts'),
     });
-  });
-
-  it('writes whole records while a process of 0.4.0 runs actors', async () => {
-    await using world = clusterWorld();
-    world.sql(`INSERT INTO mesh_node (name, versions) VALUES ('old', '{"other":""}')`);
-    const { tree, reports } = await world.start('new', () =>
-      shopOf({ logic: chatOf(), child: { resume: PARTS } }),
-    );
-    const formats = [];
-    for (let round = 0; round < 2; round++) {
-      tree.send('shop/order/1', { type: 'token' });
-      await world.run(1000);
-      formats.push(JSON.parse(world.rows('SELECT record FROM mesh_actor')[0].record).format);
-      world.sql(`DELETE FROM mesh_node WHERE name = 'old'`);
-      await world.run(1000);
-    }
-    expect([formats, problemsOf(reports)]).toEqual([[1, 2], []]);
   });
 });
 

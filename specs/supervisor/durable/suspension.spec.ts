@@ -33,7 +33,7 @@ describe('an outage', () => {
     await world.notify('a', 'payOut');
     await world.clock.advance(600_000);
     expect(suspensionOf(world)).toMatchObject({ cause: { message: 'The bank answered 503.' } });
-    // Version 0.4.0 resets an actor whose record counts three failures.
+    // A release with `failuresMax: 3` would reset an actor whose record counts three failures.
     expect(journal.recordOf('root/a').failures).toBeLessThan(3);
 
     bank.isDown = false;

@@ -1,8 +1,7 @@
 /** What only keyed actors add to `specs/compliance/outcomes.suite.ts`. */
 import { expect, it } from 'vitest';
 import { startTestTree } from '../../../runtime/library/testing/index.ts';
-import { releaseKey } from '../../../supervisor/keyed/admin/operations-store.ts';
-import { add, itemsOf, shopOf } from '../../support/keyed/shop.ts';
+import { add, shopOf } from '../../support/keyed/shop.ts';
 import { clusterWorld } from '../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/42';
@@ -51,27 +50,5 @@ it('deleting an actor notifies a caller in another process, and deletes its outc
   expect(world.rows('SELECT * FROM mesh_outcome')).toEqual([]);
   expect(await during(world, 500, apply(tree, add(3), 'a'))).toMatchObject([
     { isDuplicate: false },
-  ]);
-});
-
-it('an event that needs an outcome is not sent to an owner that runs an earlier library release', async () => {
-  const plant = (store) => ({
-    ...store,
-    heartbeat({ versions, ...beat }) {
-      const { [releaseKey('shop/order')]: _, ...older } = versions;
-      return store.heartbeat({ ...beat, versions: beat.node === 1 ? older : versions });
-    },
-  });
-  await using world = clusterWorld({ plant });
-  const old = await world.start('a', () => shopOf());
-  const { tree } = await world.start('b', () => shopOf(), { owns: false });
-  const [late] = await during(world, 1000, apply(tree, add(1), 'a', 500));
-  expect(late.code).toBe('MESH_ERR_JOURNAL_EVENT_TIMED_OUT');
-  const waiting = apply(tree, add(2), 'b');
-  await during(world, 500, old.tree.stop());
-  await world.start('c', () => shopOf());
-  expect(await during(world, 1000, waiting, itemsOf(tree, ORDER))).toMatchObject([
-    { isHandled: true },
-    [2],
   ]);
 });

@@ -7,7 +7,7 @@ import { RECORD_KEYS_MAX, Verbatim, isPlainObject } from '../verbatim.ts';
 
 export type Fields = Readonly<Record<string, unknown>>;
 
-/** The `origin` field of a child machine's stored snapshot. XState and version 0.4.0 ignore it. */
+/** The `origin` field of a child machine's stored snapshot. XState ignores it. */
 export interface Origin {
   readonly input?: unknown;
   /** The fields of the input that are large, look like credentials or are not plain data. */

@@ -22,7 +22,7 @@ export type Command =
       readonly type: 'pause' | 'resume' | 'retry' | 'delete';
       /** For a group, the state in which the actor must still be. */
       readonly state?: string | undefined;
-      /** For a group, whether the actor must still be suspended or paused, or still not. */
+      /** For a group, whether the actor must still be suspended or paused, or still not. The name is stored in `mesh_command`. */
       readonly isHeld?: boolean | undefined;
       /** For a group, the value that one of the actor's `fields` must still have. */
       readonly field?: FieldValue | undefined;

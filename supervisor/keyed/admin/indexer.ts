@@ -1,5 +1,5 @@
 /**
- * Rebuilds the state index of the slots that were last written without it: by an earlier release,
+ * Rebuilds the state index of the slots that were last written without it: by 0.2.0,
  * an import or a restore. It handles one page of rows per turn, so messages are not delayed.
  */
 import type { OwnerScope } from '../commits.ts';

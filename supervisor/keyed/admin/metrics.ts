@@ -57,13 +57,13 @@ export class ClusterMetrics {
       () => countAll(cluster, supervisors),
       (states) => states.reduce((sum, { actors }) => sum + actors, 0) > UNCACHED_MAX,
     );
-    const byState = (field: 'actors' | 'held'): Sample[] =>
+    const byState = (field: 'actors' | 'suspended'): Sample[] =>
       counts.map((count) => [count[field], { supervisor: count.supervisor, state: count.state }]);
     const oldestMs = Math.max(0, parkedMs, unparkedMs);
 
     return [
       gauge('actors', 'Stored keyed actors by state.', byState('actors')),
-      gauge('actors_suspended', 'Suspended or paused keyed actors by state.', byState('held')),
+      gauge('actors_suspended', 'Suspended or paused keyed actors by state.', byState('suspended')),
       gauge(
         'actors_failing',
         'Keyed actors that keep crashing, or are suspended because of an error.',

@@ -110,7 +110,7 @@ export function relabelledTimes(
   return withOlder(state, sinceMs, times, old.older !== undefined);
 }
 
-/** Returns undefined if an earlier release has written or repaired the record. It may be corrupt. */
+/** Returns undefined if the record was written or repaired before 0.6.0. It may be corrupt. */
 export function timesIn(record: Partial<DurableRecord>): StateTimes | undefined {
   const { stateSinceMs: sinceMs = NaN, olderStates: older, release, repairedState } = record;
   const state = storedLabel(stateLabel(record.snapshot));

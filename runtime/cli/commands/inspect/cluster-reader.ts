@@ -1,7 +1,7 @@
 /**
  * The program with which the mesh opens an app's journal; see `mesh/actors/journal-readers.ts`. It
  * answers each line of input with one line. It loads all its code first, because the app's user may
- * not be able to read it. A running mesh of an earlier release starts it by this path.
+ * not be able to read it. A running mesh of 0.6.0 starts it by this path.
  */
 import { existsSync, lstatSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,7 +23,7 @@ import { callJournal } from '../../../library/commands/journal/journal.ts';
 
 /** The app answers for its SQLite file, so the numbers may be anything. */
 async function problemsOf(cluster: ClusterClient): Promise<string[][]> {
-  const { supervisors, held: suspended } = await cluster.overview();
+  const { supervisors, suspended } = await cluster.overview();
   const formatPath = (path: unknown) => plainText(String(path).slice(0, 200));
   const unowned = supervisors.filter((supervisor) => supervisor.unowned > 0);
   const slots = unowned.reduce((sum, supervisor) => sum + Number(supervisor.unowned as unknown), 0);
@@ -78,10 +78,7 @@ async function handleCall(call: ReaderCall): Promise<unknown> {
         hint: 'Stop the app with `mesh stop`, and run the command again.',
       },
     );
-  if (method === 'import')
-    return importInto(invocation).then((result) =>
-      args[0] === 'detailed' ? result : result.actors,
-    );
+  if (method === 'import') return importInto(invocation);
   if (method === 'restore') return restoreIn(invocation, String(args[0]));
 
   const access = /^(?:pause|resume|retry|delete|repair|replay|order)$/.test(method)

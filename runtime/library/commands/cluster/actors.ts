@@ -35,7 +35,7 @@ export function filterOf(invocation: Invocation): ActorFilter | undefined {
   const { state, suspended } = invocation.options;
   const filter = {
     state: text(state),
-    isHeld: suspended === true || undefined,
+    suspended: suspended === true || undefined,
     olderThanMs: milliseconds(invocation, 'olderThan', AGE_MS_MAX),
   };
   return Object.values(filter).some((value) => value !== undefined) ? filter : undefined;
@@ -121,7 +121,7 @@ export const count: Run = (invocation) => {
       group.supervisor,
       group.state,
       group.actors,
-      group.held,
+      group.suspended,
     ]);
   });
 };
@@ -153,7 +153,7 @@ export function listActors(invocation: Invocation): Promise<void> {
         actor.path,
         actor.state,
         actor.sinceMs === null ? '-' : age(actor.sinceMs, Date.now()),
-        actor.failure ?? actor.heldReason ?? '-',
+        actor.failure ?? actor.suspended?.reason ?? '-',
       ],
     );
     if (rows.length === limit)
@@ -281,9 +281,9 @@ const commandOf =
     const { path = '' } = invocation.args;
     const where = whereOf(invocation);
     const filter = where ? { ...filterOf(invocation), ...where } : filterOf(invocation);
-    if (filter && filter.state === undefined && !filter.isHeld && !where)
+    if (filter && filter.state === undefined && !filter.suspended && !where)
       throw commandError('MESH_ERR_CLI_USAGE', '--older-than also needs --state or --suspended.');
-    if (filter && verb === 'resume') Object.assign(filter, { isHeld: true });
+    if (filter && verb === 'resume') Object.assign(filter, { suspended: true });
 
     return withActor(
       invocation,

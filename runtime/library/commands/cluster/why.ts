@@ -31,7 +31,6 @@ export async function explainActor(cluster: ClusterClient, path: string) {
   const refused: LoggedEvent[] = [];
   let enteredBy: LoggedEvent | undefined;
 
-  // A program with an earlier release of the library would not answer `events`.
   for await (const entry of hasLog ? newestFirst(cluster, path) : []) {
     const isChange = entry.previousState !== undefined || entry.event.type === 'xstate.init';
     if (isChange && entry.state === state) enteredBy = entry;

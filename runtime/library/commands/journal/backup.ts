@@ -104,7 +104,7 @@ async function copyConsistently(file: string, targets: Targets, signal: AbortSig
     );
   if (await tryCopy(path, targets, signal)) return;
 
-  // A program with an earlier library does not answer. An attempt can still succeed without it.
+  // A program that does not use `startTree` does not answer. An attempt can still succeed without it.
   let refusal: unknown;
   const program = journalClient(path);
   for (const leaseMs of LEASES_MS) {

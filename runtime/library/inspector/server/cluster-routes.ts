@@ -13,7 +13,7 @@ const TARGET = z.union([
   z.strictObject({
     supervisor: z.string(),
     state: z.string().optional(),
-    isHeld: z.boolean().optional(),
+    suspended: z.boolean().optional(),
   }),
 ]);
 
@@ -52,7 +52,7 @@ export function addClusterRoutes(app: Hono<Env>, askTree: Ask, findScope?: FindC
     const { find = '', supervisor, state, suspended, after } = context.req.query();
     const isSuspended = suspended === 'true' || undefined;
     const page =
-      supervisor === undefined ? undefined : { supervisor, state, isHeld: isSuspended, after };
+      supervisor === undefined ? undefined : { supervisor, state, suspended: isSuspended, after };
     return respondWith(context, ask(context, { what: 'cluster', find, page }));
   });
   app.get('/api/cluster/actor', (context) => {

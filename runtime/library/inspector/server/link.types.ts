@@ -1,6 +1,6 @@
 /**
  * The messages between the main thread and the web server's thread. After a package upgrade, a
- * running older release starts the new thread, so types and keys must not change.
+ * running 0.6.0 starts the new thread, so types and keys must not change.
  */
 import type { ErrorJson } from '../../../../machines/kernel/coded-error.ts';
 import type { KeyedCommand, ClusterPage } from '../ui/views.types.ts';

@@ -21,7 +21,7 @@ export type Reply =
 
 const BUSY: Reply = { type: 'busy' };
 
-/** Requests to the main thread. `callsOver` does not fit: older releases send other messages. */
+/** Requests to the main thread. `callsOver` does not fit: 0.6.0 sends the messages of `link.types.ts`. */
 export class PendingRequests {
   readonly #notify: (id: number, request: InspectorRequest) => void;
   readonly #waiting = new Map<number, (reply: Reply) => void>();

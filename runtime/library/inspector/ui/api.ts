@@ -66,7 +66,7 @@ export async function loadCluster(): Promise<void> {
   isLoadingCluster = true;
   const { filter } = route.peek();
   const [page, app] = [clusterPage.peek(), clusterApp.peek()];
-  const { isHeld: isSuspended, ...rest } = page ?? {};
+  const { suspended: isSuspended, ...rest } = page ?? {};
   const query = new URLSearchParams({ find: filter.trim(), ...rest } as Record<string, string>);
   if (isSuspended) query.set('suspended', 'true');
   try {

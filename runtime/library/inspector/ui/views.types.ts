@@ -76,7 +76,7 @@ export type ClusterView = Availability<
 >;
 
 /** The actors of a group whose paths come after `after`. */
-export interface ClusterPage extends Omit<ActorGroup, 'olderThanMs' | 'suspended'> {
+export interface ClusterPage extends Omit<ActorGroup, 'olderThanMs'> {
   readonly after?: string | undefined;
 }
 

@@ -29,11 +29,10 @@ export const lineOf = ({
   ...(reason && { reason: shown(reason) as string }),
 });
 
-export function redacted<Actor extends Pick<KeyedActorView, 'suspended' | 'heldReason'>>(
-  actor: Actor,
-): Actor {
-  if (!actor.heldReason) return actor;
-  const reason = shown(actor.heldReason) as string;
+export function redacted<Actor extends Pick<KeyedActorView, 'suspended'>>(actor: Actor): Actor {
+  if (!actor.suspended) return actor;
+  const reason = shown(actor.suspended.reason) as string;
+  // `heldReason` is a copy for the dashboard of 0.6.0.
   return { ...actor, suspended: { ...actor.suspended, reason }, heldReason: reason };
 }
 
@@ -83,10 +82,14 @@ export async function clusterView(
       why: 'This tree has no keyed actors.',
       hint: 'Add `keyed: {}` to a pool.',
     };
-  const [{ mail: messages, deadLetters, held: suspended, failing, ...rest }, found] =
-    await Promise.all([cluster.overview(), cluster.find(text, FOUND_MAX + 1)]);
+  const [{ mail: messages, deadLetters, suspended, failing, ...rest }, found] = await Promise.all([
+    cluster.overview(),
+    cluster.find(text, FOUND_MAX + 1),
+  ]);
   const matches = await findByField(cluster, rest.supervisors, text);
-  const newest = suspended.newest.map(withShownReason);
+  const shownSuspended = { ...suspended, newest: suspended.newest.map(withShownReason) };
+  // `held` replaces the overview's unredacted copy, which the dashboard of 0.6.0 reads.
+  const suspensions = { suspended: shownSuspended, held: shownSuspended };
   return {
     available: true,
     ...rest,
@@ -95,10 +98,8 @@ export async function clusterView(
     ...(page && { listed: await listed(cluster, page) }),
     mail: { count: messages.waiting, rows: messages.oldest.map(lineOf) },
     deadLetters: { count: deadLetters.count, rows: deadLetters.newest.map(lineOf) },
-    suspended: { ...suspended, newest },
-    held: { ...suspended, newest },
-    // An app with an earlier release of the library lists no failing actors.
-    ...(failing && { failing: { ...failing, newest: failing.newest.map(withShownReason) } }),
+    ...suspensions,
+    failing: { ...failing, newest: failing.newest.map(withShownReason) },
     found: found.slice(0, FOUND_MAX).map(redacted),
     matches: matches.slice(0, FOUND_MAX).map(redacted),
     hasMore: Math.max(found.length, matches.length) > FOUND_MAX,
@@ -194,7 +195,7 @@ export async function savedDetails(
 
   const whole = await tree.read(top).catch((error: unknown) => {
     // A suspended actor's snapshot usually does not match its machine, so show the reason instead.
-    if (saved.heldReason === null) throw error;
+    if (saved.suspended === null) throw error;
     return undefined;
   });
   const snapshot = childPath ? childSnapshotAt(childPath, whole) : whole;

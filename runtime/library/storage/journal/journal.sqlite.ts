@@ -189,7 +189,7 @@ class SqliteJournal implements Journal {
     if (!isTable(db, 'part')) return;
     for (const { path } of db.statement('SELECT DISTINCT path FROM part').all())
       this.#parts.set(path as string, undefined);
-    // Version 0.4.0 quarantines a head without its parts, which the path's next write deletes.
+    // In a file that 0.4.0 has used, a head may be quarantined without its parts, which the path's next write deletes.
     const heads = `SELECT seq, path, record FROM quarantine WHERE record GLOB '{"format":2,"chars":*'`;
     for (const { seq, path, record } of db.statement(heads).all()) {
       const joined = joinParts(record as string, partRows(db, 'part', path as string));

@@ -1,6 +1,6 @@
 /**
  * Maps attempts to `mesh_attempt`, which has one integer per path. The other fields go into a second
- * row, whose path ends with a slash. No actor has such a path, so earlier releases ignore the row.
+ * row, whose path ends with a slash. No actor has such a path.
  */
 import type { Attempt } from '../../../../supervisor/keyed/admin/operations-store.ts';
 

@@ -1,6 +1,6 @@
 /**
  * A stored record carries its CRC-32 in a first `format` field. `JSON.parse` keeps only the second
- * `format`, so an earlier release reads the record as usual, and drops the checksum when it changes it.
+ * `format`. Records written before 0.4.0 have no checksum.
  */
 import { crc32 } from 'node:zlib';
 import type { Part, Parts } from '../../../../supervisor/durable/parts.ts';

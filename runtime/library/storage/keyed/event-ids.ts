@@ -1,6 +1,6 @@
 /**
  * How both databases store the type hash of an event ID: in the upper bits of `mesh_id.sender`. Only
- * the sender itself compares that column, so earlier releases are not affected.
+ * the sender itself compares that column.
  */
 import { isOtherType, typeHashOf } from '../../../../supervisor/durable/type-hash.ts';
 import type { PostedMessage } from '../../../../supervisor/keyed/store.ts';

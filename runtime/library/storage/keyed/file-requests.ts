@@ -134,7 +134,23 @@ export const serveRequests = (
   onError: (error: unknown) => void,
 ): (() => void) => serveChannel(CLUSTER, journal, cluster, onError);
 
-export const requestClient = (journal: string): ClusterClient => channelClient(CLUSTER, journal);
+/** Its `overview` rejects with MESH_ERR_CLUSTER_SETUP if the program's library is older than 0.6.0. */
+export function requestClient(journal: string): ClusterClient {
+  const client = channelClient(CLUSTER, journal);
+  return {
+    ...client,
+    async overview() {
+      const overview = await client.overview();
+      // No response names the library's version, but 0.6.0 added this field.
+      if (Object.hasOwn(overview, 'failing')) return overview;
+      throw clusterError(
+        'MESH_ERR_CLUSTER_SETUP',
+        `The program that has locked ${journal} uses a library older than 0.6.0.`,
+        { hint: 'Upgrade the library in that program first, or stop the program.' },
+      );
+    },
+  };
+}
 
 async function send<Client>(
   { suffix, hint }: Channel<Client>,

@@ -1,6 +1,6 @@
 /**
  * Remembers in a SQLite journal which tree last ran it, so that a check can tell what a release
- * changes. Earlier releases of the library ignore the table.
+ * changes.
  */
 import { FormerPaths, type Move } from '../../../../supervisor/former-paths.ts';
 import { parsed } from '../../../../supervisor/keyed/records.ts';

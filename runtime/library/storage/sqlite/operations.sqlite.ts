@@ -3,6 +3,7 @@ import type { SQLInputValue } from 'node:sqlite';
 import type { Clock } from '../../../../machines/kernel/clock.ts';
 import type {
   Gauges,
+  ListedRow,
   NamedStates,
   OperationsStore,
   StoredCommand,
@@ -12,14 +13,13 @@ import { releasesIn } from '../../../../supervisor/keyed/records.ts';
 import { retentionIn, type Retention } from '../../../../supervisor/keyed/retention.ts';
 import { BATCH_MAX, SLOTS } from '../../../../supervisor/keyed/store.ts';
 import { UNKNOWN_STATE } from '../../../../supervisor/durable/state-label.ts';
-import type { ListedActor } from '../../../../supervisor/index.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
 import { attemptsIn } from '../keyed/attempt-rows.ts';
 import {
   CALL_QUEUE,
   UNOWNED,
-  failingCountsSql,
-  failingSql,
+  FAILING_COUNTS,
+  FAILING_SQL,
   gaugesSql,
   healthSql,
   indexEntriesIn,
@@ -33,7 +33,7 @@ import { typeBitsOf } from '../keyed/event-ids.ts';
 /** Selects the actors of the supervisor in the first parameter. */
 const BELOW = `path > ?1 || '/' AND path < ?1 || '0'`;
 const STATE = `coalesce(state, '${UNKNOWN_STATE}')`;
-export const FAILING = failingSql().replaceAll('@.', '');
+export const FAILING = FAILING_SQL.replaceAll('@.', '');
 const OLDER = 'o.path = mesh_state.path AND o.since = mesh_state.since';
 
 /** When an actor entered the states whose names are in the JSON array `names`. See `enteredAtMs`. */
@@ -84,10 +84,10 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
       all(`SELECT path, id * ${SLOTS} AS firstSlot FROM mesh_supervisor ORDER BY path`),
 
     hosts: async () =>
-      all<{ name: string; versions: string }>(
-        'SELECT name, versions FROM mesh_node WHERE lease_until IS NULL OR lease_until >= ?',
+      all<{ versions: string }>(
+        'SELECT versions FROM mesh_node WHERE lease_until IS NULL OR lease_until >= ?',
         clock.now(),
-      ).map(({ name, versions }) => ({ name, versions: parseVersions(versions) })),
+      ).map(({ versions }) => ({ versions: parseVersions(versions) })),
 
     unindexed: async () =>
       JSON.parse(
@@ -176,7 +176,7 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
       const indexed = joined('mesh_state INDEXED BY mesh_state_path', 'mesh_actor', 'mesh_hold');
       // SQLite orders text by its UTF-8 bytes, and JavaScript by UTF-16 code units.
       return (states ?? [])
-        .flatMap((state) => all<ListedActor>(page(indexed, 'state = ?6'), ...values, state))
+        .flatMap((state) => all<ListedRow>(page(indexed, 'state = ?6'), ...values, state))
         .map((actor) => [Buffer.from(actor.path), actor] as const)
         .sort(([a], [b]) => a.compare(b))
         .slice(0, limit)
@@ -199,7 +199,7 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         ),
       ),
 
-    failingCounts: async () => shared(failingCountsSql(FAILING)),
+    failingCounts: async () => shared(FAILING_COUNTS),
 
     health: async (paths) =>
       shared(healthSql('(SELECT value AS path FROM json_each($1)) AS r'), JSON.stringify(paths)),

@@ -164,7 +164,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
       'Keyed actors need a SQLite or PostgreSQL journal. Custom journals are not supported.',
     );
   db.transaction(() => db.exec(SCHEMA));
-  // The log of an earlier release must still expire.
+  // The log must still expire after the program has dropped the option.
   let hasLog = hasTable(db, 'mesh_event');
   const prepared = (sql: string) => db.statement(sql);
   const run = (sql: string, ...values: SQLInputValue[]): number =>

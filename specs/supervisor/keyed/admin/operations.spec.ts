@@ -1,4 +1,4 @@
-/** Commands between processes, and beside an earlier release. `specs/compliance/` covers each command. */
+/** Commands between processes. `specs/compliance/` covers each command. */
 import { expect, it } from 'vitest';
 import { noChanges } from '../../../../supervisor/keyed/commits.ts';
 import { ordersOf, shopOf } from '../../../support/keyed/shop.ts';
@@ -35,23 +35,15 @@ it('an admin command that timed out is applied once another process takes over',
   ]);
 });
 
-it('admin commands are refused while an earlier release runs, and its records are indexed later', async () => {
+it('the records that were written without the state index are indexed later', async () => {
   await using world = clusterWorld();
   const { store } = world;
   const { cluster, owner } = await waitingOrders(world);
   await outcome(world, owner.tree.stop());
   expect(await store.unindexed()).toEqual([]);
 
-  // An earlier release announces only its machines, and its commits do not touch the state index.
+  // The commits of 0.2.0 did not touch the state index.
   const node = await store.join({ name: 'old', leaseMs: 2000, replaces: false });
-  await store.heartbeat({
-    node,
-    inbox: node,
-    leaseMs: 2000,
-    versions: { [POOL]: '' },
-    awake: 0,
-    commitMs: 0,
-  });
   const [row] = await store.load([{ path: ORDERS[0], rev: 0 }]);
   const record = row.record.replace('"value":"waiting"', '"value":"reminded"');
   const write = { ...row, record, rev: row.rev + 1, slot: 1024, wakeAtMs: null };
@@ -59,8 +51,6 @@ it('admin commands are refused while an earlier release runs, and its records ar
   world.sql(
     `UPDATE mesh_slot SET owner = ${node}; DELETE FROM mesh_state WHERE path = '${ORDERS[1]}'`,
   );
-  for (const target of [ORDERS[0], WAITING])
-    expect(await outcome(world, cluster.pause(target))).toBe('MESH_ERR_CLUSTER_PROCESS_OLDER');
   await world.run(2000);
   const suspended = { supervisor: POOL, suspended: true };
   expect(await outcome(world, cluster.resume(suspended))).toMatchObject({ queued: 0 });

@@ -191,10 +191,10 @@ const SavedFacts = ({ shown, saved }: SavedFactsProps) => (
     <dd>
       <a href={linkTo('cluster', saved.path)}>Manage this actor</a>
     </dd>
-    {saved.heldReason && (
+    {saved.suspended && (
       <>
         <dt>suspended</dt>
-        <dd class="hot">{saved.heldReason}</dd>
+        <dd class="hot">{saved.suspended.reason}</dd>
       </>
     )}
   </>

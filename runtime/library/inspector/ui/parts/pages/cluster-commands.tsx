@@ -55,7 +55,7 @@ function promptOf({ command, target }: KeyedCommand, { count, hasMore }: Command
   const deadLettersText = `${hasMore ? 'at least ' : ''}${counted(count, 'dead letter')} for`;
   const start = command === 'replay' ? `${verb} ${deadLettersText}` : verb;
   if (typeof target === 'string') return `${start} ${target}?`;
-  const noun = target.isHeld ? 'suspended actor' : 'actor';
+  const noun = target.suspended ? 'suspended actor' : 'actor';
   const actors = command === 'replay' ? `the ${noun}s` : counted(count, noun);
   const state = target.state === undefined ? '' : ` in the state ${target.state}`;
   return `${start} ${actors} of ${target.supervisor}${state}?`;
@@ -170,8 +170,7 @@ export function ActorDialog({ path }: { readonly path: string }) {
 const Stored = ({
   path,
   state,
-  heldCode: suspendedCode,
-  heldReason: suspendedReason,
+  suspended,
   history,
   deadLetters,
   context,
@@ -188,9 +187,9 @@ const Stored = ({
         </>
       )}
     </p>
-    {suspendedCode !== null && (
+    {suspended && (
       <p class="hot breaks">
-        Suspended: {suspendedReason} ({suspendedCode})
+        Suspended: {suspended.reason} ({suspended.code})
       </p>
     )}
 

@@ -50,7 +50,7 @@ function Sections() {
       {view.listed && <Listed {...view.listed} />}
       {ui.value.clusterPanels?.(view)}
       <Failing {...view} />
-      {view.held.count > 0 && <Suspended {...view} />}
+      {view.suspended.count > 0 && <Suspended {...view} />}
       {view.waitingSuspects.count > 0 && <Suspects {...view} />}
       <Actors {...view} />
       <Processes {...view} />
@@ -137,9 +137,11 @@ const Suspects = ({ waitingSuspects: { count, paths } }: Known) => (
 );
 
 /** Leaves out the actors that the list of suspended ones shows. */
-function Failing({ failing, held }: Known) {
-  const rows = failing?.newest.filter(({ path }) => !held.newest.some((one) => one.path === path));
-  if (!failing || !rows?.length) return null;
+function Failing({ failing, suspended }: Known) {
+  const rows = failing.newest.filter(
+    ({ path }) => !suspended.newest.some((one) => one.path === path),
+  );
+  if (rows.length === 0) return null;
   const tally = <span class="soft tally">{counted(failing.count, 'actor')}</span>;
   return (
     <Panel name="Failing actors" class="wide" aside={tally}>
@@ -168,7 +170,7 @@ const Reasons = ({ rows, since }: ReasonsProps) => (
   </div>
 );
 
-const Suspended = ({ held: { count, newest }, states }: Known) => (
+const Suspended = ({ suspended: { count, newest }, states }: Known) => (
   <Panel
     name="Suspended actors"
     class="wide"
@@ -177,13 +179,11 @@ const Suspended = ({ held: { count, newest }, states }: Known) => (
     <Reasons rows={newest} since="suspended for" />
     <p class="fine commands">
       {[
-        ...new Set(
-          states.filter(({ held: suspended }) => suspended > 0).map((one) => one.supervisor),
-        ),
+        ...new Set(states.filter(({ suspended }) => suspended > 0).map((one) => one.supervisor)),
       ].map((supervisor) => (
         <Choose
           key={supervisor}
-          page={{ supervisor, isHeld: true }}
+          page={{ supervisor, suspended: true }}
           text={`Select all in ${supervisor}`}
         />
       ))}
@@ -211,18 +211,18 @@ function Actors({ found, matches = [], hasMore }: Known) {
         {found.length > 0 && (
           <Table columns={['actor', 'state', 'process', '#queued', 'saved', 'wakes by', 'details']}>
             {found.map(
-              ({ path, state, isFinished, process, waiting, savedAtMs, wakeAtMs, heldReason }) => (
+              ({ path, state, isFinished, process, waiting, savedAtMs, wakeAtMs, suspended }) => (
                 <tr key={path}>
                   <Path path={path} />
                   <td class="mono">
                     {isFinished ? `${state} (done)` : state}
-                    {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
+                    {suspended && <div class="hot breaks">Suspended: {suspended.reason}</div>}
                   </td>
                   <td>{process ?? 'none'}</td>
                   <td class="count">{waiting}</td>
                   <td>{ago(savedAtMs, now.value)}</td>
                   <td>
-                    {wakeAtMs === 0 && !heldReason
+                    {wakeAtMs === 0 && !suspended
                       ? 'busy'
                       : wakeAtMs
                         ? due(wakeAtMs, now.value)

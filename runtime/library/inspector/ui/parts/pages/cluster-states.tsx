@@ -29,7 +29,7 @@ export function States({ states }: Known) {
     <Panel name="Actors by state" class="wide" aside={aside}>
       <div class="scrolled">
         <Table columns={['supervisor', 'state', '#actors', '#suspended']}>
-          {states.map(({ supervisor, state, actors, held: suspended }) => (
+          {states.map(({ supervisor, state, actors, suspended }) => (
             <tr key={`${supervisor} ${state}`}>
               <th scope="row">{supervisor}</th>
               <td class="mono">
@@ -38,7 +38,7 @@ export function States({ states }: Known) {
               <td class="count">{figure(actors)}</td>
               <td class="count">
                 {suspended > 0 ? (
-                  <Choose page={{ supervisor, state, isHeld: true }} text={figure(suspended)} />
+                  <Choose page={{ supervisor, state, suspended: true }} text={figure(suspended)} />
                 ) : (
                   0
                 )}
@@ -53,19 +53,17 @@ export function States({ states }: Known) {
 
 export const ActorTable = ({ rows }: Pick<NonNullable<Known['listed']>, 'rows'>) => (
   <Table columns={['actor', 'state', 'entered', 'wakes by', 'details']}>
-    {rows.map(({ path, state: label, sinceMs, wakeAtMs, heldReason }) => (
+    {rows.map(({ path, state: label, sinceMs, wakeAtMs, suspended }) => (
       <tr key={path}>
         <th scope="row">
           <a href={linkToStored(path)}>{path}</a>
         </th>
         <td class="mono">
           {label}
-          {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
+          {suspended && <div class="hot breaks">Suspended: {suspended.reason}</div>}
         </td>
         <td>{sinceMs === null ? '–' : ago(sinceMs, now.value)}</td>
-        <td>
-          {wakeAtMs === 0 && !heldReason ? 'busy' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}
-        </td>
+        <td>{wakeAtMs === 0 && !suspended ? 'busy' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}</td>
         <Manage path={path} />
       </tr>
     ))}
@@ -74,7 +72,7 @@ export const ActorTable = ({ rows }: Pick<NonNullable<Known['listed']>, 'rows'>)
 
 export function Listed({ page, rows, hasMore }: NonNullable<Known['listed']>) {
   const { after, ...group } = page;
-  const { supervisor, state, isHeld: isSuspended } = group;
+  const { supervisor, state, suspended: isSuspended } = group;
   const close = (
     <button type="button" class="push" onClick={() => (clusterPage.value = undefined)}>
       Clear selection
