@@ -36,8 +36,6 @@ export interface HomePaths {
    * app's parent directories contains keys.
    */
   readonly instances: string;
-  /** The previous location of instance directories. Instances started there keep running. */
-  readonly oldInstances: string;
   readonly logs: string;
   /**
    * The persistent volumes, one directory per app. They outlive versions and instances. This is a
@@ -93,7 +91,6 @@ export function homePaths(home: string): HomePaths {
     repo: join(root, 'repo'),
     trust: join(root, 'trust.json'),
     instances: join(appsFolder(), id),
-    oldInstances: join(root, 'instances'),
     logs: join(root, 'logs'),
     data: join(root, 'data'),
     access: join(root, 'access'),
@@ -130,14 +127,10 @@ export function ensureHome(home: string): HomePaths {
   return paths;
 }
 
-/** Returns an instance's directory, in either the current or the previous location. */
-export function instanceFolder(
-  { instances, oldInstances }: Pick<HomePaths, 'instances' | 'oldInstances'>,
+export const instanceFolder = (
+  { instances }: Pick<HomePaths, 'instances'>,
   instance: string,
-): string {
-  const old = join(oldInstances, instance);
-  return existsSync(old) ? old : join(instances, instance);
-}
+): string => join(instances, instance);
 
 /** Returns 16 hex digits that identify a state directory in the environment of its processes. */
 export const homeIdOf = (home: string): string => hash('sha256', realPath(home)).slice(0, 16);

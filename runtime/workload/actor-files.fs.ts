@@ -10,7 +10,7 @@ import type { PreparedFiles } from '../../machines/workload/instance-rules.ts';
 import { instanceFolder, type HomePaths } from '../system/home.ts';
 import type { Announcement } from '../library/storage/keyed/announce.ts';
 
-type Paths = Pick<HomePaths, 'instances' | 'oldInstances'>;
+type Paths = Pick<HomePaths, 'instances'>;
 
 /** The app writes these files, so only this much of each is read. */
 const FILE_BYTES_MAX = 8_192;

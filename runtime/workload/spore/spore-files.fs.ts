@@ -53,7 +53,6 @@ import type { SecretFiles } from '../secrets.fs.ts';
 import {
   APP_FOLDER,
   removeAbandoned,
-  removeTree,
   removeUnused,
   unpackedIn,
   unpackedName,
@@ -61,7 +60,7 @@ import {
 import { copyTask, extractSpore, unpackSpore } from './verify.ts';
 
 export interface SporeFilesOptions {
-  readonly paths: Pick<HomePaths, 'home' | 'instances' | 'oldInstances' | 'data' | 'secretFiles'>;
+  readonly paths: Pick<HomePaths, 'home' | 'instances' | 'data' | 'secretFiles'>;
   readonly homeId: string;
   readonly secretFiles: SecretFiles;
   readonly repo: Repo;
@@ -265,18 +264,16 @@ async function makeFolders(destDir: string, app: string, user: number | null): P
  * Removes the folders of instances not in `keep`. Resolves to true if no kept instance was found.
  */
 async function removeOthers(
-  folders: readonly string[],
+  folder: string,
   keep: ReadonlySet<string>,
   onError?: (error: unknown) => void,
 ): Promise<boolean> {
   let isNoneLeft = true;
-  for (const folder of folders) {
-    const found = await readdir(folder, { withFileTypes: true }).catch(() => []);
-    for (const entry of found) {
-      if (!entry.isDirectory() || entry.name.startsWith('@')) continue;
-      if (keep.has(entry.name)) isNoneLeft = false;
-      else await removeAppFiles(join(folder, entry.name)).catch(onError);
-    }
+  const found = await readdir(folder, { withFileTypes: true }).catch(() => []);
+  for (const entry of found) {
+    if (!entry.isDirectory() || entry.name.startsWith('@')) continue;
+    if (keep.has(entry.name)) isNoneLeft = false;
+    else await removeAppFiles(join(folder, entry.name)).catch(onError);
   }
   return isNoneLeft;
 }
@@ -317,7 +314,7 @@ function confinementOf(
 
 export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
   const { paths, homeId, repo, pool, secretFiles, visibleDirs: visible = [] } = options;
-  const { instances, oldInstances } = paths;
+  const { instances } = paths;
   const sockets = createInstanceSockets(instances);
   const launchSettings = createLaunchSettings({
     folderOf: (instance) => instanceFolder(paths, instance),
@@ -451,10 +448,8 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       secretFiles.sweep(keep);
       await sockets.sweep(keep, onError);
       await ensureUnpacked(paths);
-      const isIdle = await removeOthers([instances, oldInstances], keep, onError);
+      const isIdle = await removeOthers(instances, keep, onError);
       if (isIdle) moveDataOutside(paths);
-      const old = await readdir(oldInstances).catch(() => []);
-      if (!old.some((name) => keep.has(name))) await removeTree(oldInstances);
     },
   };
 }

@@ -24,7 +24,7 @@ async function trialWorld() {
     folder[Symbol.dispose]();
   });
   const { fabric, clock } = world;
-  const trials = createActorFiles({ instances: folder.path, oldInstances: folder.path });
+  const trials = createActorFiles({ instances: folder.path });
   let reviews = 0;
   const counted = { ...trials, report: (instance) => (reviews++, trials.report(instance)) };
   const ports = {

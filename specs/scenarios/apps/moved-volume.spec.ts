@@ -1,13 +1,4 @@
-import {
-  cpSync,
-  existsSync,
-  lstatSync,
-  mkdirSync,
-  readdirSync,
-  realpathSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, lstatSync, mkdirSync, realpathSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { homePaths } from '../../../runtime/system/home.ts';
@@ -17,7 +8,7 @@ const SERVER = `const { readFileSync } = require('fs');
   require('http').createServer((q, r) => r.end(readFileSync(process.env.MESH_DATA_DIR + '/notes')))
     .listen(process.env.PORT, '127.0.0.1');`;
 
-it('keeps the instances and data that an earlier release put in the state directory', async () => {
+it('moves a volume out of the state directory once no app runs', async () => {
   await using world = await appWorld();
   const paths = homePaths(world.file('.mesh'));
   const data = join(paths.data, 'shop');
@@ -32,20 +23,14 @@ it('keeps the instances and data that an earlier release put in the state direct
   expect(await world.run('run', 'shop', 'shop')).toMatchObject({ exitCode: 0 });
   const pid = await world.pidOf('shop');
 
-  const [instance = ''] = readdirSync(paths.instances).filter((name) => name.startsWith('shop'));
-  const old = join(paths.oldInstances, instance);
-  cpSync(join(paths.instances, instance), old, { recursive: true, verbatimSymlinks: true });
-  rmSync(join(paths.instances, instance), { recursive: true });
   await world.restart('SIGKILL');
   expect(await world.pidOf('shop')).toBe(pid);
   expect(await world.ask('shop')).toBe('kept');
-  expect(existsSync(old)).toBe(true);
   expect(lstatSync(paths.data).isDirectory()).toBe(true);
 
   await world.restart('SIGTERM');
   await world.run('restart', 'shop');
   expect(await world.ask('shop')).toBe('kept');
-  expect(existsSync(paths.oldInstances)).toBe(false);
   expect(realpathSync(paths.data)).toContain(paths.instances);
   expect(await world.run('data', 'export', 'shop')).toMatchObject({ exitCode: 0 });
   writeFileSync(join(data, 'notes'), 'changed');
