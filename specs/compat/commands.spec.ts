@@ -1,35 +1,20 @@
-import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { COMMANDS } from '../../runtime/cli/command-table.ts';
-import { SESSIONS, WITHOUT_JSON, commandOf } from './commands/sessions.ts';
-import { recordingsOf } from './recording.ts';
-import { frozen } from './releases.ts';
+import { SESSIONS } from './commands/sessions.ts';
 
-const missingIn = (lines: string[], table) => {
-  const used = new Set([...WITHOUT_JSON, ...lines.map((line) => commandOf(line, COMMANDS))]);
-  return table.filter((name) => !used.has(name));
-};
+/** Commands that speak a protocol with another program instead of printing a result. */
+const WITHOUT_JSON = ['receive', 'git receive-pack', 'git deploy', 'access shell', 'complete'];
+const names = new Set(COMMANDS.map(({ name }) => name));
+
+function commandOf(line: string): string {
+  const [first, second] = line.replace(/^--home \S+ /, '').split(' ');
+  return names.has(`${first} ${second}`) ? `${first} ${second}` : first;
+}
 
 it('runs every command successfully in a session of commands/sessions.ts', () => {
-  const lines = Object.values(SESSIONS)
+  const used = Object.values(SESSIONS)
     .flatMap(({ steps }) => steps.map((step) => [step].flat()))
     .filter(([line, step]) => typeof line === 'string' && !step?.fails)
-    .map(([line]) => line);
-  expect(
-    missingIn(
-      lines,
-      COMMANDS.map(({ name }) => name),
-    ),
-  ).toEqual([]);
-});
-
-it('has a recorded result for every command of 0.3.0', () => {
-  const lines = Object.keys(SESSIONS)
-    .flatMap((name) => recordingsOf(`commands/${name}.jsonl`))
-    .flatMap(([, results]) => [...results].filter(([, { exitCode }]) => exitCode === 0))
-    .map(([line]) => line);
-  const names = readFileSync(frozen('0.3.0/public.txt'), 'utf8').match(
-    /(?<=^command: mesh )[\w -]*\w/gm,
-  );
-  expect(missingIn(lines, names)).toEqual([]);
+    .map(([line]) => commandOf(line));
+  expect([...names.difference(new Set([...WITHOUT_JSON, ...used]))]).toEqual([]);
 });

@@ -5,14 +5,16 @@
 import { expect, it } from 'vitest';
 import { matchesEarlierFormat, releaseOf } from '../../supervisor/durable/releases/release.ts';
 import { MACHINES } from './495ea170/fingerprints/machines.mjs';
-import { recordingsOf } from './recording.ts';
+import { readRecording } from './recording.ts';
+import { filesIn, frozen } from './releases.ts';
 
 const recognizes = (machine, stored) =>
   stored === releaseOf(machine) || matchesEarlierFormat(machine, stored);
 
-it.each(recordingsOf('fingerprints/written.jsonl'))(
-  'recognizes the fingerprints of %s',
-  (_, stored) => {
+it.each(filesIn(frozen(), '*/fingerprints/written.jsonl'))(
+  'recognizes the fingerprints in %s',
+  (path) => {
+    const stored = readRecording(frozen(path));
     expect([...stored].filter(([name, one]) => !recognizes(MACHINES[name], one))).toEqual([]);
     expect(recognizes(MACHINES.delays, stored.get('named delay'))).toBe(false);
   },

@@ -1,27 +1,23 @@
 /**
- * Freezes a release: runs it, and saves what later releases are tested against in a folder that is named after its commit.
- * Usage, as root: `node specs/compat/freeze.ts [CHECKOUT [PART...]]`. The default is this clone, and all parts.
+ * Freezes the release that this clone is at: replaces `documented/`, and saves what the release stores in a folder that is
+ * named after its commit. Usage, as root: `node specs/compat/freeze.ts [PART...]`. The default is all parts.
  */
 import { execFileSync } from 'node:child_process';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
+import { cpSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import manifest from '../../package.json' with { type: 'json' };
 import { setup } from '../support/run-folder.ts';
 import { put } from '../support/scratch.ts';
 import { runSession } from './commands/run-session.ts';
 import { SESSIONS } from './commands/sessions.ts';
-import { common, generalized, parseResults, recordingsOf, type Results } from './recording.ts';
+import { documentedNames } from './names.ts';
+import { runProgram } from './programs.ts';
+import { common, generalized, parseResults, type Results } from './recording.ts';
 import releases from './releases.json' with { type: 'json' };
-import { RELEASES, ROOT, codeOf, filesIn, frozen, projectOf, runProgram } from './releases.ts';
+import { ROOT, documented, filesIn, frozen } from './releases.ts';
 
-const [given = ROOT, ...chosen] = process.argv.slice(2);
-const checkout = resolve(given);
-const git = (...args) => execFileSync('git', ['-C', checkout, ...args], { encoding: 'utf8' });
-const release = git('rev-parse', 'HEAD').slice(0, 8);
-const all = RELEASES.includes(release) ? RELEASES : [...RELEASES, release];
-const earlier = all.slice(0, all.indexOf(release));
 const run = (program, ...args) => execFileSync(program, args, { cwd: ROOT, stdio: 'inherit' });
-const format = (file) => run(join(ROOT, 'node_modules/.bin/oxfmt'), file);
+const commit = String(execFileSync('git', ['-C', ROOT, 'rev-parse', 'HEAD'])).slice(0, 8);
 
 /** The parts of an example's output that differ between runs, or that are the library's prose. */
 const VARYING = [
@@ -33,86 +29,77 @@ const VARYING = [
   [/^ {2}Note over p0,p1: .*/gm, '…'],
 ];
 
-/** Saves the example programs whose code has changed, with their output and the modules that they load. */
-async function examples(): Promise<void> {
-  const folder = join(checkout, 'specs/examples');
-  using before = projectOf(checkout, 'programs', earlier);
-  const sources = filesIn(folder, '*.ts').map((name) => codeOf(join(folder, name)));
-  const changed = filesIn(folder, '**/*.ts')
-    .filter(
-      (name) => !name.includes('/') || sources.some((code) => code.includes(`./${dirname(name)}/`)),
-    )
-    .filter((name) => codeOf(join(folder, name)) !== codeOf(before.file(name)));
-  for (const name of changed)
-    put(frozen(release, 'programs'), { [name]: readFileSync(join(folder, name)) });
-  using project = projectOf(checkout, 'programs', [...earlier, release]);
-  const says = {};
-  for (const name of changed.filter((one) => !one.includes('/'))) {
-    const output = await runProgram(checkout, project.file(name));
-    says[name] = VARYING.reduce((text, [from, to]) => text.replaceAll(from, to), output);
-  }
-  put(frozen(release, 'programs'), { 'says.json': `${JSON.stringify(says, null, 2)}\n` });
+function saveJson(path: string, value: unknown): void {
+  put(frozen(), { [path]: JSON.stringify(value) });
+  run(join(ROOT, 'node_modules/.bin/oxfmt'), frozen(path));
 }
 
-/** Runs `produce` twice, and saves the stable results that no earlier release has recorded. */
+/** Runs `produce` twice, and saves what both runs have in common. */
 async function record(path: string, produce: () => Promise<Results>): Promise<void> {
   const [one, other] = [await produce(), await produce()];
-  const before = recordingsOf(path).filter(([name]) => earlier.includes(name));
-  const lines = [...one]
-    .map(([label, value]) => [label, common(value, other.get(label))])
-    .filter(([label, value]) => !before.some(([, old]) => isDeepStrictEqual(old.get(label), value)))
-    .map((line) => `${JSON.stringify(line)}\n`);
-  if (lines.length > 0) put(frozen(release), { [path]: lines.join('') });
+  const lines = [...one].map(([label, value]) => [label, common(value, other.get(label))]);
+  put(frozen(), { [path]: lines.map((line) => `${JSON.stringify(line)}\n`).join('') });
 }
 
-async function programs(kind: string, pattern: string): Promise<void> {
-  using project = projectOf(checkout, kind, [...earlier, release]);
-  for (const name of filesIn(project.path, pattern))
-    await record(`${kind}/${name.replace('.mjs', '.jsonl')}`, async () =>
-      parseResults(await runProgram(checkout, project.file(name))),
-    );
-}
+const recordProgram = (path: string, folder: string, name: string) =>
+  record(path, async () => parseResults(await runProgram(folder, name)));
 
-/** The programs for new features move to the release that this clone makes. */
-async function values(): Promise<void> {
-  for (const name of checkout === ROOT ? filesIn(frozen('unreleased'), '*') : []) {
-    put(frozen(release, 'values'), { [name]: readFileSync(frozen('unreleased', name)) });
-    rmSync(frozen('unreleased', name));
+/** Saves the manual's examples, with the modules that they load and their output. */
+async function programs(): Promise<void> {
+  const [from, to] = [join(ROOT, 'specs/examples'), documented('programs')];
+  rmSync(to, { recursive: true, force: true });
+  for (const name of filesIn(from, ['*.ts', 'machines/*']))
+    cpSync(join(from, name), join(to, name));
+
+  const says = {};
+  for (const name of filesIn(to, '*.ts')) {
+    const output = await runProgram(to, name);
+    says[name] = VARYING.reduce((text, [part, mask]) => text.replaceAll(part, mask), output);
   }
-  await programs('values', '*.mjs');
+  saveJson('documented/programs/says.json', says);
 }
 
-async function commands(name: string): Promise<void> {
-  await record(`commands/${name}.jsonl`, async () => {
-    const { results, problems } = await runSession(checkout, SESSIONS[name]);
-    for (const problem of problems) {
-      console.error(`Not recorded: ${problem}`);
-      process.exitCode = 1;
-    }
+async function values(): Promise<void> {
+  const folder = documented('values');
+  for (const name of filesIn(folder, '*.mjs'))
+    await recordProgram(`documented/values/${name.replace('.mjs', '.jsonl')}`, folder, name);
+}
+
+const commands = (name: string) =>
+  record(`documented/commands/${name}.jsonl`, async () => {
+    const { results, problems } = await runSession(SESSIONS[name]);
+    if (problems.length > 0) throw new Error(problems.join('\n'));
     return new Map([...results].map(([label, value]) => [label, generalized(value)]));
   });
+
+/** Makes this release the previous one, from which nothing differs yet. */
+function release(): void {
+  const own = { commit, version: manifest.version };
+  saveJson('releases.json', [...releases.filter((one) => one.commit !== commit), own]);
+  saveJson('documented/release.json', own);
+  saveJson('changes.json', []);
 }
 
 const PARTS = {
-  examples,
+  names: () => put(documented(), { 'names.txt': documentedNames() }),
+  programs,
   values,
-  fingerprints: () => programs('fingerprints', 'written.mjs'),
   ...Object.fromEntries(
     Object.keys(SESSIONS).map((name) => [`commands/${name}`, () => commands(name)]),
   ),
-  state: () => run(join(checkout, 'specs/compat/make-state.sh'), release),
-  servers: () => run(process.execPath, frozen('make-servers.ts'), checkout, release),
+  fingerprints: () =>
+    recordProgram(
+      `${commit}/fingerprints/written.jsonl`,
+      frozen('495ea170/fingerprints'),
+      'written.mjs',
+    ),
+  state: () => run(frozen('make-state.sh'), commit),
+  servers: () => run(process.execPath, frozen('make-servers.ts'), ROOT, commit),
+  release,
 };
 
+const chosen = process.argv.slice(2);
 const unknown = chosen.find((name) => !(name in PARTS));
 if (unknown) throw new Error(`${unknown} is not one of ${Object.keys(PARTS).join(', ')}.`);
 setup();
 for (const name of chosen.length > 0 ? chosen : Object.keys(PARTS)) await PARTS[name]();
-if (all !== RELEASES) {
-  const { version } = JSON.parse(git('show', 'HEAD:package.json'));
-  writeFileSync(
-    frozen('releases.json'),
-    JSON.stringify([...releases, { commit: release, version }]),
-  );
-  format(frozen('releases.json'));
-}

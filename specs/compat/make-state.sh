@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The state that somebody has after some weeks with this release, for `state.spec.ts` of later ones:
-#   specs/compat/make-state.sh RELEASE      writes specs/compat/RELEASE/state.tar.gz and public.txt
-# Run it in the clone of a release that is about to be made; both files are never changed afterwards.
+#   specs/compat/make-state.sh RELEASE      writes specs/compat/RELEASE/state.tar.gz
+# Run it in the clone of a release that is about to be made; the file is never changed afterwards.
 # It needs root on x64, a C compiler, curl, PostgreSQL, and the tools for container images.
 set -eu
 root=$(cd "$(dirname "$0")/../.." && pwd); here=$root/specs/compat; to=$here/${1:?RELEASE}
@@ -113,5 +113,4 @@ rm -r ../durable/node_modules
 find .. -type s -delete
 # Unpacked apps and images are read-only, and the mesh makes them again from their packages.
 tar czf "$to/state.tar.gz" --exclude=reserve --exclude='@apps/*' --exclude='@images/*' -C "$(dirname "$state")" state
-(cd "$root" && node specs/compat/public.ts .) >"$to/public.txt"
 ls -l "$to"

@@ -5,7 +5,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
-import { RELEASES, correctedIn, frozen } from './releases.ts';
+import { documented } from './releases.ts';
 
 export type Results = Map<string, unknown>;
 
@@ -91,22 +91,13 @@ export function differences(recorded, today, path = ''): string[] {
   );
 }
 
-/** Returns each release's recording with this path, oldest first. A release omits the lines that it did not change. */
-export const recordingsOf = (path: string): (readonly [release: string, Results])[] =>
-  RELEASES.filter((release) => existsSync(frozen(release, path))).map((release) => [
-    release,
-    parseResults(readFileSync(frozen(release, path), 'utf8')),
-  ]);
+export const readRecording = (file: string): Results => parseResults(readFileSync(file, 'utf8'));
 
-const isCorrected = (release: string, path: string, difference: string): boolean =>
-  correctedIn(release, path).some((result) =>
-    [':', '.'].some((end) => difference.startsWith(`${release} ${result}${end}`)),
-  );
-
-/** Lists where today's results differ from those of any release, as `RELEASE LABEL.FIELD: …`. */
-export const changesSince = (path: string, today: Results): string[] =>
-  recordingsOf(path).flatMap(([release, results]) =>
-    [...results]
-      .flatMap(([label, value]) => differences(value, today.get(label), `${release} ${label}`))
-      .filter((difference) => !isCorrected(release, path, difference)),
-  );
+/**
+ * Lists where today's results differ from a recording in `documented/`, as `LABEL.FIELD: …`. A program or a session that
+ * is newer than the previous release has no recording yet.
+ */
+export function differencesFrom(file: string, today: Results): string[] {
+  const recorded = existsSync(documented(file)) ? [...readRecording(documented(file))] : [];
+  return recorded.flatMap(([label, value]) => differences(value, today.get(label), label));
+}

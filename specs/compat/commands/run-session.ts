@@ -1,4 +1,4 @@
-/** Runs the commands of a session with the `mesh` of any checkout, and collects their JSON and exit codes. */
+/** Runs the commands of a session, and collects their JSON and exit codes. */
 import { spawn } from 'node:child_process';
 import { chmodSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,8 +8,8 @@ import { minimalEnv } from '../../support/run-folder.ts';
 import { put, scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
 import type { Results } from '../recording.ts';
-import { dependOn } from '../releases.ts';
-import { commandOf, type Session, type Step } from './sessions.ts';
+import { ROOT, dependOn } from '../releases.ts';
+import type { Session, Step } from './sessions.ts';
 
 /** One value, or a list with one value per line. Output that is not JSON is returned as text. */
 function parse(text: string): unknown {
@@ -58,13 +58,12 @@ export function startCommandLoop(checkout: string, options) {
   return { run, [Symbol.asyncDispose]: () => stop(loop) };
 }
 
-/** `problems` lists the steps that failed or succeeded unexpectedly. Steps that the checkout has no command for are left out. */
-export async function runSession(checkout: string, session: Session) {
-  const { COMMANDS } = await import(join(checkout, 'runtime/cli/command-table.ts'));
+/** `problems` lists the steps that failed or succeeded unexpectedly. */
+export async function runSession(session: Session) {
   await using stack = new AsyncDisposableStack();
   const folder = stack.use(scratch());
   chmodSync(folder.path, 0o755);
-  dependOn(checkout, folder.path);
+  dependOn(ROOT, folder.path);
   put(folder.path, session.files ?? {});
   const lab = session.servers && stack.use(openLab(session.servers));
   const env = {
@@ -77,8 +76,7 @@ export async function runSession(checkout: string, session: Session) {
   };
   const options = { cwd: folder.path, env };
   const variables = { HERE: folder.path, PORT: await freePort() };
-  const loop = stack.use(startCommandLoop(checkout, options));
-  const has = (line) => commandOf(line, COMMANDS) !== undefined;
+  const loop = stack.use(startCommandLoop(ROOT, options));
   const services = new Map();
 
   async function inLoop(args) {
@@ -96,7 +94,7 @@ export async function runSession(checkout: string, session: Session) {
         ]
       : inside;
     const running = start(
-      [...before, process.execPath, join(checkout, 'runtime/cli/main.ts'), ...args],
+      [...before, process.execPath, join(ROOT, 'runtime/cli/main.ts'), ...args],
       options,
     );
     stack.defer(() => stop(running));
@@ -120,7 +118,7 @@ export async function runSession(checkout: string, session: Session) {
     if (typeof entry === 'function') {
       const stopService = (name) => stop(services.get(name));
       try {
-        await entry({ ...options, has, stack, variables, stop: stopService });
+        await entry({ ...options, stack, variables, stop: stopService });
       } catch (cause) {
         // A command that failed earlier is the likely reason.
         throw new Error([cause.message, ...problems].join('\n'), { cause });
@@ -129,7 +127,6 @@ export async function runSession(checkout: string, session: Session) {
     }
     const [line, step = {}] = [entry].flat() as [string, Step?];
     counts.set(line, (counts.get(line) ?? 0) + 1);
-    if (!has(step.since ?? line)) continue;
     const words = line
       .split(' ')
       .map((word) => word.replaceAll(/\$([A-Z]+)/g, (_, name) => variables[name]));

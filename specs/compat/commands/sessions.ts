@@ -1,6 +1,6 @@
 /**
- * Scripts that use every `mesh` command with `--json`. `RELEASE/commands/SESSION.jsonl` has what each release printed,
- * by command line. Add steps for a new command, but do not change existing ones.
+ * Scripts that use every `mesh` command with `--json`. `documented/commands/SESSION.jsonl` has what the previous release
+ * printed, by command line. Add steps for a new command. Changing an existing step needs an entry in `changes.json`.
  */
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -15,8 +15,6 @@ import { MORE } from '../recording.ts';
 export interface Step {
   /** The command must exit with a code other than 0. */
   readonly fails?: true;
-  /** The step depends on this other command, so releases without it skip the step. */
-  readonly since?: string;
   /** The text on its stdin. */
   readonly input?: string;
   /** The command keeps running under this name, and its first output is the result. */
@@ -38,22 +36,6 @@ export interface Session {
   readonly files?: Readonly<Record<string, string>>;
   readonly servers?: number;
   readonly steps: readonly (string | [string, Step] | ((shell) => unknown))[];
-}
-
-/** Commands that speak a protocol with another program instead of printing a result. */
-export const WITHOUT_JSON = [
-  'receive',
-  'git receive-pack',
-  'git deploy',
-  'access shell',
-  'complete',
-];
-
-/** Returns the name of the command in a command line, if the table has it. */
-export function commandOf(line: string, table: readonly { name: string }[]): string | undefined {
-  const [first, second] = line.replace(/^--home \S+ /, '').split(' ');
-  const find = (wanted) => table.find(({ name }) => name === wanted)?.name;
-  return find(`${first} ${second}`) ?? find(first);
 }
 
 const fails = { fails: true } as const;
@@ -224,7 +206,7 @@ const apps: Session = {
     'data prune shop',
     ['backup $HERE/vault', { input: 'words' }],
     ['backup ls', { input: 'words' }],
-    ['restore --app shop', { input: 'words', since: 'data undo', ...last }],
+    ['restore --app shop', { input: 'words', ...last }],
     ['cert ls shop', first],
     'cert rotate',
     ['cert revoke site', { pick: (json) => ({ ...json, serialNumbers: [MORE, '<string>'] }) }],
@@ -250,7 +232,7 @@ const apps: Session = {
     ['inspect', { input: '\n' }],
     ['inspect record -o night.jsonl --for 1s', { pick: numbersIn }],
     ['inspect open night.jsonl --port 0', { service: 'recording' }],
-    ['stop shop', { since: 'data undo', ...last }],
+    ['stop shop', last],
     'upgrade --plan',
     'upgrade',
     'rm shop --data',
@@ -414,7 +396,7 @@ const keyed: Session = {
     ({ cwd, variables }) => writeFileSync(join(cwd, 'a.json'), variables.SHOWN ?? ''),
     'journal repair local.sqlite shop/a a.json',
     'journal discard local.sqlite shop/a',
-    async (session) => session.has('journal retry') && serveOrders(session, 'local.sqlite'),
+    (session) => serveOrders(session, 'local.sqlite'),
     'journal retry local.sqlite shop/a',
     'journal backup local.sqlite backup.sqlite',
     orders('store', 'shop.sqlite'),
@@ -425,8 +407,7 @@ const keyed: Session = {
     orders('reset', 'shop.sqlite'),
     'cluster restore shop/order/a shop.sqlite',
     'cluster pause shop/order/b shop.sqlite',
-    async (session) =>
-      session.has('cluster repair') && serveOrders(session, session.variables.DATABASE),
+    (session) => serveOrders(session, session.variables.DATABASE),
     ['cluster count $DATABASE', { until: (json) => !JSON.stringify(json).includes('unknown') }],
     'cluster history shop/order/a $DATABASE',
     'cluster pause shop/order/a $DATABASE',
@@ -434,8 +415,8 @@ const keyed: Session = {
     ['cluster show shop/order/a $DATABASE', { save: (json) => ({ SHOWN: JSON.stringify(json) }) }],
     ({ cwd, variables }) => writeFileSync(join(cwd, 'a.json'), variables.SHOWN ?? ''),
     'cluster repair shop/order/a a.json $DATABASE',
-    ['cluster ls $DATABASE --suspended', { since: 'cluster pause' }],
-    ['cluster ls $DATABASE --failing', { since: 'journal backup' }],
+    'cluster ls $DATABASE --suspended',
+    'cluster ls $DATABASE --failing',
     'cluster resume shop/order/a $DATABASE',
     'cluster retry shop/order/a $DATABASE',
     'cluster dead-letters shop/order/ab shop.sqlite',
