@@ -1,9 +1,7 @@
 /** Overlapping deployment commands. `specs/simulation/README.md` has the rules. */
 import { describe, expect, it } from 'vitest';
 import { checkExample, checkSeeds } from '../simulation/commands/command.ts';
-import { RULES } from '../simulation/commands/rules.ts';
 import { needs } from '../support/needs.ts';
-import { NIGHTLY } from '../support/repetitions.ts';
 import { partsOf } from '../support/seed-ranges.ts';
 
 const PINNED = [
@@ -67,7 +65,7 @@ const PINNED = [
 /** Starting a process costs as much as three histories. */
 const PINS_PER_TEST = 18;
 
-describe('overlapping commands', needs('git', 'an earlier release'), () => {
+describe('overlapping commands', needs('git'), () => {
   it.each(partsOf(0, PINNED.length, PINS_PER_TEST))(
     'keep $seeds pinned histories from row $firstSeed',
     async ({ firstSeed: row, seeds }) => {
@@ -115,11 +113,4 @@ describe('overlapping commands', needs('git', 'an earlier release'), () => {
       expect(exitCode, all).toBe(0);
     },
   );
-
-  // This tests the generator of the specs above.
-  it('break every rule in 0.5.0', NIGHTLY, async () => {
-    const { all } = await checkSeeds({ seeds: 40, modes: ['previous'] });
-    const broken = Array.from(all.matchAll(/^([\w-]+): .* \(seeds /gm), ([, rule]) => rule);
-    expect(new Set(broken), all).toEqual(new Set(Object.keys(RULES)));
-  });
 });

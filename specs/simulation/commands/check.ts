@@ -1,5 +1,4 @@
 /** Plays the history of a seed, and reports the rules that it breaks and the situations that it reaches. */
-import { whyAccepted } from './accepted.ts';
 import { isAdjustment, isDeployment, nameOf, optionsOf } from './commands.ts';
 import { historyOf } from './history.ts';
 import { isEarlier, overlaps } from './model.ts';
@@ -16,7 +15,7 @@ function* situationsOf({ history, calls, outage, wasPaused, releases, hadPreviou
   yield `commands: ${history.commands.length}`;
   for (const { name } of history.epilogue) yield `epilogue: ${name}`;
   if (history.hasVolume) yield 'app: volume';
-  if (hadPreviousLeader) yield 'fault: leader of 0.5.0';
+  if (hadPreviousLeader) yield 'fault: leader of the previous release';
   if (outage) yield `fault: ${faultName(outage)}`;
   if (calls.some(({ beganMs }) => outage?.fromMs < beganMs && beganMs < outage.toMs))
     yield 'fault: command in a partition';
@@ -29,7 +28,7 @@ function* situationsOf({ history, calls, outage, wasPaused, releases, hadPreviou
     if (call.version !== undefined) yield 'version: repeated';
     for (const option of optionsOf(call)) yield `option: ${option}`;
     if (call.exitCode === KILLED_EXIT_CODE) yield 'fault: killed client';
-    if (call.isOnPrevious) yield 'overlap: accepted by 0.5.0';
+    if (call.isOnPrevious) yield 'overlap: accepted by the previous release';
     for (const later of calls.filter((other) => isEarlier(call, other) && overlaps(call, other))) {
       yield `overtaken: ${call.name}`;
       yield `overtaking: ${later.name}`;
@@ -43,7 +42,9 @@ function describe({ history, calls }): string {
   const { start, hasVolume, step, fault, gapMs, releases } = history;
   const steps = calls.map((call, at) => {
     const server =
-      releases.length > 1 ? ` on ${call.server}${call.isOnPrevious ? ' (0.5.0)' : ''}` : '';
+      releases.length > 1
+        ? ` on ${call.server}${call.isOnPrevious ? ' (previous release)' : ''}`
+        : '';
     const pause = at === 0 && step ? ` [paused: ${step}]` : '';
     const code = call.codes?.at(-1)?.replace('MESH_ERR_', ' ') ?? '';
     return `${nameOf(call)}${server}${pause} -> ${call.exitCode}${code}`;
@@ -56,14 +57,13 @@ export async function checkSeed(seed: number, mode: string, products) {
   const played = await play(historyOf(seed, mode), products);
   for (const call of played.calls) call.outcome = outcomeOf(call, played.outage);
 
-  const found = Object.entries(RULES).flatMap(([rule, check]) =>
-    Array.from(check(played), ([kind, details, call]) => ({ rule, kind, details, call })),
+  const broken = Object.entries(RULES).flatMap(([rule, check]) =>
+    Array.from(check(played), ([kind, details]) => ({ rule, kind, details })),
   );
   return {
     description: describe(played),
     trace: played.trace,
     reached: new Set(situationsOf(played)),
-    broken: found.filter((one) => !whyAccepted(played, one)),
-    accepted: new Set(found.flatMap((one) => whyAccepted(played, one) ?? [])),
+    broken,
   };
 }

@@ -3,9 +3,6 @@ import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { MODES } from './history.ts';
 
-/** The last commit of 0.5.0. */
-export const PREVIOUS_RELEASE = '4318d715';
-
 const PROGRAM = fileURLToPath(new URL('seeds-program.ts', import.meta.url));
 const EXAMPLES = fileURLToPath(new URL('examples-program.ts', import.meta.url));
 

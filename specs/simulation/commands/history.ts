@@ -9,7 +9,6 @@ export const MODES = {
   servers: { releases: ['current', 'current', 'current'], hasEtcd: true },
   partition: { releases: ['current', 'current', 'current'], hasEtcd: true },
   mixed: { releases: ['previous', 'current', 'current'], hasEtcd: true },
-  previous: { releases: ['previous'], hasEtcd: false },
 };
 
 /** Seeds from this one on use the wider grammar. Lower seeds keep their histories, because specs refer to them. */

@@ -170,7 +170,6 @@ function* failuresAreRecorded({ history, calls, entries, incidents, releases, ou
     const lacks = (trace: string) => [
       `${isInterrupted ? 'an interrupted' : 'a failed'} ${what} leaves no ${trace}`,
       nameOf(call),
-      call,
     ];
     const isCutShort =
       release?.result === 'interrupted' || (meets(outage, call) && outage.isReboot);

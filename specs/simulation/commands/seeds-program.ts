@@ -1,9 +1,8 @@
 /** Checks a range of seeds and prints the report. It replaces the timers of its process, and takes its options as JSON. */
 import { enableCompileCache } from 'node:module';
-import { ROOT, checkOut } from '../../compat/releases.ts';
+import { PREVIOUS_RELEASE, ROOT, checkOut } from '../../compat/releases.ts';
 import { scratch } from '../../support/scratch.ts';
 import { checkSeed } from './check.ts';
-import { PREVIOUS_RELEASE } from './command.ts';
 import { MODES } from './history.ts';
 import { loadProduct } from './product.ts';
 import { separateProcesses } from './server.ts';
@@ -32,10 +31,9 @@ function printSummary(results): void {
     print(`  ${group}: ${counts.join(', ')}`);
   }
 
-  const findings = results.flatMap(({ seed, broken, accepted }) => {
+  const findings = results.flatMap(({ seed, broken }) => {
     const kinds = new Set(broken.map(({ rule, kind }) => `${rule}: ${kind}`));
-    const reasons = Array.from(accepted, (reason) => `accepted: ${reason}`);
-    return [...kinds, ...reasons].map((name) => ({ name, seed }));
+    return Array.from(kinds, (name) => ({ name, seed }));
   });
   const groups = Object.groupBy(findings, ({ name }) => name);
   for (const name of Object.keys(groups).toSorted())
@@ -46,7 +44,6 @@ const crashed = (error) => ({
   description: error.trace?.at(-1).trim() ?? '',
   trace: error.trace ?? [],
   reached: [],
-  accepted: [],
   broken: [{ rule: 'error', kind: 'the history could not be played', details: error.stack }],
 });
 
