@@ -29,6 +29,7 @@ import type { JobRun } from '../control/mesh-control.ts';
 import { formatLastGood, readBackupSettings, readSharedBackups } from '../data/backup-settings.ts';
 import { LOST, failureOf, readHistory, wasInterrupted } from '../jobs/job-history.ts';
 import { SERVER_CERTIFICATE_MS } from '../servers/ca.ts';
+import { formatTooOld, isTooOld } from '../servers/server-problems.ts';
 import { linkIncidents } from './link-incidents.ts';
 import { checkLostRun, lostRunKey, type LostRun } from './lost-runs.ts';
 import { oneLine, formatDuration } from './message.ts';
@@ -590,7 +591,16 @@ export class Observer {
         key: 'majority',
         text: 'Deployments are blocked: etcd has lost its quorum. Running apps are not affected',
       });
-    for (const { name } of servers.view()) {
+    for (const { name, version } of servers.view()) {
+      const versionKey = `version ${name}`;
+      ends.set(versionKey, `${name} no longer runs a version that is too old`);
+      if (isTooOld(version))
+        problems.push({
+          ...about,
+          key: versionKey,
+          text: formatTooOld(name, version).slice(0, -1),
+        });
+
       const key = `machine ${name}`;
       ends.set(key, `${name} is reachable again`);
       if (name !== here && unreachable.includes(name))

@@ -59,9 +59,11 @@ export async function startServerApi(
       connectControl(parts.paths.home).upgrade({
         program: [process.execPath, process.argv[1] ?? ''],
       }),
-    find: async (instance) => {
+    find: async (instance, caller) => {
       if (instance === INSPECTOR && inspectorPort) return { instance, port: inspectorPort };
       const app = instanceIn(instance).replace(/-[^-]*$/, '');
+      // The proxy of a server that is too old would apply a weaker gate, or none.
+      if (parts.routes.routeOf(app)?.settings.gate && servers.runsTooOld(caller)) return undefined;
       // The name refers to an additional port of an instance.
       if (instance.includes('+')) {
         const port = parts.services.extraPort(instance);

@@ -9,6 +9,13 @@ export const SERVER_ERRORS = {
       'more than an hour old, none of the servers it lists responded, another server has the same name, or the ' +
       'other servers cannot connect to this one. Nothing was changed.',
   },
+  MESH_ERR_MACHINE_VERSION: {
+    hint: 'Upgrade or stop the servers that the message names, then repeat this command. `mesh node ls` shows their versions.',
+    explain:
+      'A server can share a mesh only with servers of its own release and of the release before. Another running ' +
+      'server is older, so this one did not start. After `mesh upgrade`, the previous runtime keeps serving. A ' +
+      'server that was joining has become a member, and needs no new invitation.',
+  },
   MESH_ERR_MACHINE_ALONE: {
     hint: 'Start the mesh with `mesh up --address ADDRESS`, using an address that the other servers can reach.',
     explain:

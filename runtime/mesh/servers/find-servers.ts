@@ -4,7 +4,7 @@ import type { Warn } from '../../../actors/workload/ports/instance.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { rootsFile } from '../../coordinator/built-in/roots.fs.ts';
 import { systemClock } from '../../system/clock.system.ts';
-import type { HomePaths } from '../../system/home.ts';
+import { homePaths, type HomePaths } from '../../system/home.ts';
 import type { Servers } from './servers.ts';
 import type { MachineOptions } from './open-servers.ts';
 
@@ -27,6 +27,15 @@ export async function findServers(given: FindServersOptions): Promise<Servers | 
   if (isSingleServer && !existsSync(paths.server)) return undefined;
   const { openServers } = await import('./open-servers.ts');
   return openServers({ paths, clock, wanted: options, nodes: agents, warn });
+}
+
+/**
+ * Makes the check of `findServers` for servers that are too old, while another runtime still uses
+ * the state directory. Changes nothing. Rejects with MESH_ERR_MACHINE_VERSION.
+ */
+export async function checkServerVersions(home: string): Promise<void> {
+  const paths = homePaths(home);
+  if (existsSync(paths.server)) await (await import('./open-servers.ts')).checkVersions(paths);
 }
 
 /** Deletes what a server shared with the mesh that it has left, so that it next starts as a single server. */

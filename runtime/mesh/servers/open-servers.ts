@@ -11,6 +11,7 @@ import { EtcdProcess, findEtcd } from './etcd-process.ts';
 import { openExternalEtcd, readExternalEtcd, type StoreSettings } from './external-etcd.ts';
 import { readInvitation } from './invitation.ts';
 import { addressesOf, checkAddress, foundMesh, joinMesh } from './join-mesh.ts';
+import { refuseOlderServers } from './older-servers.ts';
 import { ServerIdentity } from './server-identity.ts';
 import { ServerLinks } from './server-links.ts';
 import { Servers, etcdOf } from './servers.ts';
@@ -59,7 +60,7 @@ export interface OpenOptions {
 
 /**
  * Returns undefined for a single-server mesh. Rejects with MESH_ERR_MACHINE_JOIN,
- * MESH_ERR_MACHINE_ADDRESS or MESH_ERR_MACHINE_STORE.
+ * MESH_ERR_MACHINE_ADDRESS, MESH_ERR_MACHINE_STORE or MESH_ERR_MACHINE_VERSION.
  */
 export async function openServers(given: OpenOptions): Promise<Servers | undefined> {
   const { paths, clock, warn } = given;
@@ -79,7 +80,19 @@ export async function openServers(given: OpenOptions): Promise<Servers | undefin
     configuration: given.wanted.configuration,
   });
   await servers.start(given.wanted.isLast);
+  try {
+    await refuseOlderServers(identity, servers.store.etcd);
+  } catch (error) {
+    await servers.close(true);
+    throw error;
+  }
   return servers;
+}
+
+/** Rejects with MESH_ERR_MACHINE_VERSION. */
+export async function checkVersions(paths: HomePaths): Promise<void> {
+  const identity = ServerIdentity.read(paths.home);
+  if (identity !== undefined) await refuseOlderServers(identity, etcdOf(identity, paths.secrets));
 }
 
 /** Applies whatever has changed since the last start of a server that already belongs to a mesh. */

@@ -76,7 +76,8 @@ interface FoundInstance {
   readonly socket?: string | undefined;
 }
 
-export type FindInstance = (instance: string) => Promise<FoundInstance | undefined>;
+/** `caller` is the server that opened the tunnel. */
+export type FindInstance = (instance: string, caller: string) => Promise<FoundInstance | undefined>;
 
 export interface ServerListenerOptions {
   readonly identity: ServerIdentity;
@@ -176,7 +177,7 @@ export class ServerListener {
     if (server !== undefined) this.#dead.watch(server, socket);
     if (TUNNEL_PROTOCOLS.includes(socket.alpnProtocol || '')) {
       if (server === undefined) socket.destroy();
-      else this.#readInstance(socket);
+      else this.#readInstance(socket, server);
       return;
     }
     this.#callers.set(socket, () => ({ server: member(), certificate }));
@@ -233,7 +234,7 @@ export class ServerListener {
   }
 
   /** The first line names the instance. Everything after it is passed through. */
-  #readInstance(socket: TLSSocket): void {
+  #readInstance(socket: TLSSocket, caller: string): void {
     let head = Buffer.alloc(0);
     const timer = setTimeout(() => socket.destroy(), HANDSHAKE_TIMEOUT_MS);
     socket.once('close', () => clearTimeout(timer));
@@ -244,12 +245,13 @@ export class ServerListener {
       clearTimeout(timer);
       socket.off('data', read).pause();
       if (end === -1) socket.destroy();
-      else void this.#tunnel(socket, head.toString('latin1', 0, end), head.subarray(end + 1));
+      else
+        void this.#tunnel(socket, caller, head.toString('latin1', 0, end), head.subarray(end + 1));
     };
     socket.on('data', read);
   }
 
-  async #tunnel(socket: TLSSocket, wanted: string, first: Buffer): Promise<void> {
+  async #tunnel(socket: TLSSocket, caller: string, wanted: string, first: Buffer): Promise<void> {
     const { tunnelHandlers, relay } = this.#options;
     if (relay && wanted.startsWith(RELAY_TO)) return relay(socket, wanted.slice(RELAY_TO.length));
     const handler = tunnelHandlers?.get(wanted);
@@ -257,7 +259,7 @@ export class ServerListener {
       socket.unshift(first);
       return handler(socket);
     }
-    const found = await this.#options.find(wanted).catch(() => {
+    const found = await this.#options.find(wanted, caller).catch(() => {
       // A failed lookup is treated as a missing instance, which the caller sees.
       return undefined;
     });

@@ -61,11 +61,11 @@ describe('a diagnosis', () => {
     expect(reason.message).toContain('returned HTTP 404');
   });
 
-  it("is invisible to release 0.4.0, which rejects unknown fields in a slot's reason", async () => {
+  it("is stored in a slot's report, and also read in the form of 0.6.0", async () => {
     using folder = scratch();
     const path = folder.file('fabric.sqlite');
-    const earlier = { code: NOT_HEALTHY, message: 'Two},\nlines.' };
-    const reason = { ...earlier, diagnosis: { code: 'http_status', value: '404' } };
+    const diagnosis = { code: 'http_status', value: '404' };
+    const reason = { code: NOT_HEALTHY, message: 'Two},\nlines.', diagnosis };
     {
       await using world = inMemory({ path });
       await join(world, 'node-1');
@@ -73,8 +73,16 @@ describe('a diagnosis', () => {
       await world.fabric.reportSlot(slotReport({ state: 'failed', reason }));
       expect(await world.fabric.slotReports('hello')).toMatchObject([{ reason }]);
     }
+    {
+      using db = new DatabaseSync(path);
+      db.prepare('UPDATE slotReports SET reason = ?').run(
+        `{"code":${JSON.stringify(diagnosis)},\n"code":"${NOT_HEALTHY}","message":"Old."}`,
+      );
+    }
 
-    using db = new DatabaseSync(path);
-    expect(JSON.parse(db.prepare('SELECT reason FROM slotReports').get().reason)).toEqual(earlier);
+    await using world = inMemory({ path });
+    expect(await world.fabric.slotReports('hello')).toMatchObject([
+      { reason: { ...reason, message: 'Old.' } },
+    ]);
   });
 });

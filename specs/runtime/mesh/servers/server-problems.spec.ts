@@ -3,6 +3,7 @@ import { serverProblems, problemsOf } from '../../../../runtime/mesh/servers/ser
 
 const HEALTHY = {
   state: 'alive',
+  version: '0.6.0',
   isHeard: true,
   hasMajority: true,
   freeBytes: 2 ** 30,
@@ -38,6 +39,11 @@ describe('serverProblems', () => {
       ['a is isolated', 'b has not been seen', 'c has not been seen'],
     ],
     ['a reachable server without a quorum', [{}, { hasMajority: false }], ['b is reachable, but']],
+    [
+      'which server is too old',
+      [{ version: '0.0.0-bundled' }, { version: '0.5.0' }, { version: '0.10.0' }],
+      ['b runs version 0.5.0'],
+    ],
     ['which disks are full', [{ freeBytes: 0 }, { freeBytes: 2 ** 26 }], ['a is full', '64 MiB']],
     [
       'a server that has lost its etcd data',

@@ -9,61 +9,63 @@ import { scratchPerSpec } from '../../../../support/scratch-per-spec.ts';
 const folder = scratchPerSpec();
 const [ALICE, BOB] = [{ name: 'alice' }, { name: 'bob' }];
 
-/** The servers in `older` run a release that neither writes nor reads a copy in etcd. */
-function twoServers(older = []) {
+function twoServers() {
   const etcd = etcdKey();
   const lists = { a: [], b: [] };
-  const dead = new Set();
   const copy = new ListCopy(etcd, '/copies/', createSecrets(folder.file('key')));
-  const noCopy = {
-    read: async () => undefined,
-    write: async (_hash, _list, transaction) => (await etcd.transact(transaction)).isDone,
-  };
   for (const server of ['a', 'b']) mkdirSync(folder.file(server));
-  /** Each call stands for a restart: only the server's folder and list are kept. */
-  const sync = (server) =>
+  const start = (server) =>
     new SharedList({
       identity: { folder: folder.file(server) },
       etcd,
-      copy: older.includes(server) ? noCopy : copy,
+      copy,
       prefix: '/mesh',
       name: 'people',
-      others: () => ['a', 'b'].filter((one) => one !== server && !dead.has(one)),
-      links: { json: async (other) => lists[other] },
       read: async () => lists[server],
       change: async (to) => (lists[server] = to(lists[server])),
       parse: (value) => value,
       identify: { keyOf: ({ name }) => name },
-    }).sync();
+    });
+  /** Each call stands for a restart: only the server's folder and list are kept. */
+  const sync = (server) => start(server).sync();
   const publish = (server, list) => ((lists[server] = list), sync(server));
-  return { etcd, lists, dead, sync, publish };
+  return { etcd, lists, start, sync, publish };
 }
 
 describe('SharedList', () => {
-  it.each([[[]], [['a']]])(
-    'replicates a demotion and a removal across restarts (servers on an older release: %j)',
-    async (older) => {
-      const { lists, sync, publish } = twoServers(older);
-      for (const [from, to, list] of [
-        ['a', 'b', [{ name: 'alice', may: 'deploy' }]],
-        ['b', 'a', [{ name: 'alice', may: 'look' }]],
-        ['a', 'b', [{ name: 'bob', may: 'deploy' }]],
-        ['b', 'a', []],
-      ]) {
-        await publish(from, list);
-        await sync(to);
-        expect(lists).toEqual({ a: list, b: list });
-      }
-    },
-  );
+  it('replicates a demotion and a removal across restarts', async () => {
+    const { lists, sync, publish } = twoServers();
+    for (const [from, to, list] of [
+      ['a', 'b', [{ name: 'alice', may: 'deploy' }]],
+      ['b', 'a', [{ name: 'alice', may: 'look' }]],
+      ['a', 'b', [{ name: 'bob', may: 'deploy' }]],
+      ['b', 'a', []],
+    ]) {
+      await publish(from, list);
+      await sync(to);
+      expect(lists).toEqual({ a: list, b: list });
+    }
+  });
+
+  it('gets a deleted copy back from a running server that has the list', async () => {
+    const { etcd, lists, start, sync, publish } = twoServers();
+    await publish('a', [ALICE]);
+    const running = start('a');
+    await running.sync();
+    await etcd.transact({ unchanged: {}, write: [{ key: '/copies/index', value: null }] });
+
+    await expect(sync('b')).rejects.toThrow('no copy');
+    await running.sync();
+    await sync('b');
+    expect(lists.b).toEqual([ALICE]);
+  });
 
   it('keeps a change whose server dies right after publishing it, and encrypts it', async () => {
-    const { etcd, lists, dead, sync, publish } = twoServers();
+    const { etcd, lists, sync, publish } = twoServers();
     await publish('a', [ALICE, BOB]);
     await sync('b');
     const large = { name: 'bob', keys: 'k'.repeat(600_000) };
     expect(await publish('a', [large])).toBe(true);
-    dead.add('a');
     await sync('b');
     expect(lists.b).toEqual([large]);
     const { records } = await etcd.read('/copies/');
