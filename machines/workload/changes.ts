@@ -140,7 +140,7 @@ export const formatCommit = ({ commit, subject, isChanged }: Origin = {}): strin
     ? undefined
     : `${commit.slice(0, 7)}${isChanged === true ? '+' : ''} ${subject ?? ''}`.trimEnd();
 
-/** `new version, MODE set, 2 to 4 instances`; undefined for deployments of earlier releases. */
+/** `new version, MODE set, 2 to 4 instances`; undefined for deployments stored before 0.2.0. */
 export const formatChanges = (changes: readonly Change[] | undefined): string | undefined =>
   changes?.length === 0 ? 'no changes' : changes?.map(formatChange).join(', ');
 

@@ -137,7 +137,7 @@ export const FABRIC_ERRORS = {
 
 export const fabricError = errorsOf(FABRIC_ERRORS);
 
-/** Clients of all releases know this code, because they also derive it from a deployment's outcome. */
+/** Commands also derive this code from a deployment's outcome. */
 export const REQUEST_ERRORS = {
   MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN: {
     hint: 'See `mesh history APP` for the newer deployment.',

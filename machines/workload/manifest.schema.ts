@@ -492,7 +492,7 @@ export function parseManifestSource(
   const parsed = schema.safeParse(withUnits(value), { error: suggestKeys });
   if (!parsed.success) throw manifestError('manifest', parsed.error);
   const { drainTimeoutMs, type = 'web', schedule } = parsed.data;
-  // One more millisecond tells an explicit value from the default. Earlier releases would refuse a new field.
+  // One more millisecond tells an explicit value from the default. Signed packages store it this way.
   const isDrainExplicit =
     drainTimeoutMs === DRAIN_TIMEOUT_MS &&
     type === 'web' &&

@@ -250,11 +250,11 @@ export interface Deployment {
   readonly reason: Reason | null;
   readonly startedAtMs: number;
   readonly endedAtMs: number | null;
-  /** Absent if unknown, and for deployments made by earlier releases. */
+  /** Absent if unknown, and for deployments that were stored before 0.2.0. */
   readonly origin?: Origin;
   /**
-   * Most significant first; empty if nothing changed. Absent for deployments made by earlier
-   * releases.
+   * Most significant first; empty if nothing changed. Absent for deployments that were stored
+   * before 0.2.0.
    */
   readonly changes?: readonly Change[];
 }

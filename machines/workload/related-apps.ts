@@ -88,7 +88,7 @@ export function nameScopeOf(
 ): NameScope {
   const project = given.project ?? history[0]?.origin?.project;
   if (project === undefined) return {};
-  // A deployment by an earlier release does not repeat the list.
+  // Entries that a release before 0.6.0 stored in the history lack the list.
   const known =
     history.length === 0
       ? []

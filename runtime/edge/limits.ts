@@ -20,8 +20,6 @@ export interface AppLimits {
 
 /** All limits of the edge. */
 export interface EdgeLimits extends AppLimits {
-  /** The same as in `AppLimits`. Redeclared here for compatibility. */
-  readonly bodyIdleTimeoutMs: number;
   /**
    * The maximum number of concurrent client connections. Further clients get a 503 and are
    * disconnected.

@@ -21,7 +21,6 @@ export async function jobsWorld({
   names = ['a'],
   isReplicated = true,
   mode = 'no_listen',
-  isFrom020 = false,
 } = {}) {
   const folder = scratch();
   const store = inMemory({ server: 'a' });
@@ -72,7 +71,6 @@ export async function jobsWorld({
     };
     const runs = new JobRuns(ports, folder.file(own));
     const parts = { fabric, clock, ports, repo, server: own, jobRuns: runs, agents: [own] };
-    parts.earlier = { isFrom020: () => isFrom020 };
     if (names.length > 1) parts.servers = peers;
     const jobs = new Jobs(parts);
     const background = { id: 'background', type: 'supervisor', children: [jobs.spec()] };

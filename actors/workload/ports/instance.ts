@@ -60,7 +60,7 @@ export interface ActorFiles {
   report(instance: string): Promise<{
     readonly isChecking?: boolean;
     readonly refusal?: string;
-    /** The code of the refusal. Absent for misfits, and with an earlier library. */
+    /** The code of the refusal. Absent for misfits, and if the app bundles a library that sends none. */
     readonly finding?: RefusalCode;
     readonly warning?: string;
   } | null>;

@@ -1,6 +1,6 @@
 /**
  * The dashboard's requests from the server thread to the main thread. The main thread may belong to
- * an older release, so types and keys must not change.
+ * the previous release after a package upgrade, so types and keys must stay compatible with it.
  */
 import type { ViewName } from '../ui/views.types.ts';
 import type { ClusterRequest } from '../../library/inspector/server/link.types.ts';

@@ -20,10 +20,10 @@ const RELAY: Readonly<Record<string, Severity>> = {
 /** Returns the severity of a relay state. Unlisted states are transitional. */
 export const relaySeverity = (state: string): Severity => RELAY[state] ?? 'busy';
 
-/** Rates a peer by its last sync. Older servers send the outcome only as text, as in `idle, last done`. */
-export function peerSeverity(line: string, outcome = /, last (\w+)$/.exec(line)?.[1]): Severity {
+/** Rates a peer by the outcome of its last sync, or by its state if it has had none. */
+export function peerSeverity(state: string, outcome?: string): Severity {
   if (outcome !== undefined) return outcome === 'done' ? 'good' : 'bad';
-  return line === 'idle' ? 'idle' : 'busy';
+  return state === 'idle' ? 'idle' : 'busy';
 }
 
 /**

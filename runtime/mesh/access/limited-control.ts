@@ -104,10 +104,7 @@ function filteredControl(
   };
 }
 
-/**
- * Attributes the call to the user, overriding any name it claims. A missing origin stays missing,
- * because older releases do not accept one.
- */
+/** Attributes the call's origin, if it has one, to the user, overriding any name it claims. */
 function withAuthor(
   given: readonly unknown[],
   at: number | undefined,

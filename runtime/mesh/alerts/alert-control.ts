@@ -31,7 +31,7 @@ export interface ReceiverView {
 
 /** An open incident. */
 export interface TroubleView {
-  /** The ID that webhooks receive. Absent if a server with an earlier release reports it. */
+  /** The ID that webhooks receive. Absent from a stored report of a server of 0.3.0 or earlier. */
   readonly id?: string;
   readonly kind: TroubleKind;
   readonly app: string | null;

@@ -180,7 +180,7 @@ function withNewReason(before: Incident, problem: Problem, nowMs: number): Incid
   if (!hasNewCause(problem, before)) return incident;
   const { cause, graceMs = 0 } = problem;
   const isSameText = problem.text === before.text;
-  // No channel has an outdated alert: none was sent, or an older release stored only its text.
+  // No channel has an outdated alert: none was sent, or a release before 0.4.0 stored only its text.
   if (Object.keys(before.told).length === 0 || (isSameText && changedMs === undefined))
     return { ...incident, cause };
   const isLasting = isSameText && before.goneMs === null;

@@ -391,7 +391,7 @@ export interface MeshControl
   shareAccess(): Promise<void>;
   /**
    * Reads how a server was last started, even if it is unreachable. Resolves to undefined if it has
-   * stored nothing, as in older releases. Rejects with MESH_ERR_MACHINE_UNKNOWN.
+   * stored nothing. Rejects with MESH_ERR_MACHINE_UNKNOWN.
    */
   machineConfiguration(name: string): Promise<ServerConfiguration | undefined>;
   /** Removes a server that is permanently gone. Rejects with MESH_ERR_MACHINE_UNKNOWN. */

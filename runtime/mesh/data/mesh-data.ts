@@ -41,6 +41,7 @@ export function meshData(mesh: MeshParts): MeshData {
       ...data.routes(),
       ...rescueRoutes(mesh),
       backup: longRoute((request: BackupRequest) => backups.runHere(request)),
+      // A server of 0.6.0 calls this if no server has shared any backup settings.
       'backup-status': longRoute(() => backups.statusHere()),
       ...(moves && { data: moves.route }),
     },

@@ -24,7 +24,7 @@ const WATCH_MS = 500;
 const INHERITED = /^(?:PATH|HOME|TMPDIR|SSH_AUTH_SOCK|SSL_CERT_(?:FILE|DIR)|(?:HTTPS?|NO)_PROXY)$/i;
 const ALLOWED_VARIABLES = /^(?:RESTIC_PASSWORD|(?:AWS|B2|AZURE|GOOGLE|OS|RESTIC_REST)_\w+)$/;
 const TAG = 'mycelium-mesh';
-/** Incomplete backups have their own tag, so that they never displace a complete one, and earlier releases ignore them. */
+/** Incomplete backups have their own tag, so that they never displace a complete one. */
 const PARTIAL_TAG = 'mycelium-mesh-partial';
 const RETENTION = ['--keep-last=10', '--keep-daily=7', '--keep-weekly=4', '--keep-monthly=12'];
 const UNREADABLE = /Load\(<(?:data|index).*retrying.*(?:EOF|no such file)/;

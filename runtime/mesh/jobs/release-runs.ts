@@ -39,7 +39,7 @@ export class ReleaseRuns {
 
   /**
    * Waits for the app's previous release command. That one can outlive its claim, if the server
-   * that asked for it has restarted or runs 0.5.0.
+   * that asked for it has restarted.
    */
   async run(
     ports: WorkloadPorts,

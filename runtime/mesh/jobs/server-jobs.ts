@@ -152,8 +152,6 @@ export class ServerJobs {
           if (runsWithoutQuorum) return won;
           failure = error;
         }
-      // Older releases run jobs without claiming them.
-      else if (last === undefined) return undefined;
       await pause(clock, CLAIM_PAUSE_MS, signal);
     } while (clock.now() < untilMs && !signal.aborted);
     if (failure !== undefined && !signal.aborted)

@@ -37,8 +37,7 @@ export interface BrokenLink {
 }
 
 interface HeartbeatResponse extends Condition {
-  /** Older releases omit this. */
-  readonly brokenLinks?: readonly BrokenLink[];
+  readonly brokenLinks: readonly BrokenLink[];
   readonly nowMs: number;
   readonly padding?: string;
   /** How long ago each other server was last seen, and by which server. */
@@ -169,7 +168,7 @@ export class Heartbeats {
         signal,
         isRepeated: true,
       });
-      const { hasMajority, freeBytes, storeTrouble, heard: sightings, brokenLinks = [] } = response;
+      const { hasMajority, freeBytes, storeTrouble, heard: sightings, brokenLinks } = response;
       const nowMs = performance.now();
       const clockOffsetMs = Math.round(response.nowMs - Date.now() + (nowMs - polledMs) / 2);
       known.condition = { hasMajority, freeBytes, storeTrouble, clockOffsetMs, brokenLinks };
@@ -180,7 +179,7 @@ export class Heartbeats {
       for (const [other, { agoMs, by }] of Object.entries(sightings))
         if (other !== name) this.#markSeen(other, polledMs - agoMs, by);
     } catch (error) {
-      // An older release rejects this route, which still shows that it is alive.
+      // A server that has not yet heard that this one joined refuses it, but is alive.
       known.hasFailed = codeOf(error) !== 'MESH_ERR_MACHINE_REFUSED';
       if (!known.hasFailed) this.#markSeen(server, performance.now(), name);
     } finally {

@@ -10,7 +10,7 @@ import { KEEPALIVE_MS } from './reachability.ts';
 
 /** Followed by a server's name, this replaces the instance name in a tunnel. */
 export const RELAY_TO = 'relay to ';
-/** The relay sends this byte once it has connected. An older release closes the tunnel instead. */
+/** The relay sends this byte once it has connected. */
 const CONNECTED = '+';
 const RELAY_TIMEOUT_MS = 3_000;
 

@@ -11,7 +11,6 @@ import {
   type ConnectionOptions,
   type PeerCertificate,
   type SecureContext,
-  type TLSSocket,
 } from 'node:tls';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Target } from '../../edge/routing-table.ts';
@@ -210,15 +209,14 @@ export class ServerLinks {
 
   /**
    * Opens a tunnel, and resolves once it has reached the instance. If this rejects, nothing was
-   * sent. A server that runs release 0.2.0 does not confirm that it has reached the instance.
+   * sent.
    */
   async reach(server: string, instance: string, signal: AbortSignal): Promise<Socket> {
-    const socket = this.#open(server, instance, [CONFIRMED_TUNNEL_PROTOCOL]);
+    const socket = this.#open(server, instance, CONFIRMED_TUNNEL_PROTOCOL);
     // `close` follows.
     socket.on('error', () => undefined);
     try {
       await once(socket, 'secureConnect', { signal });
-      if ((socket as TLSSocket).alpnProtocol !== CONFIRMED_TUNNEL_PROTOCOL) return socket;
       await once(socket, 'readable', { signal });
       if (socket.read(1) !== null) return socket;
       throw serverError('MESH_ERR_MACHINE_REFUSED', `${server} could not reach ${instance}.`);
@@ -230,17 +228,22 @@ export class ServerLinks {
 
   open(server: string, instance: string, onread?: OnReadOpts): Socket {
     // Only the edge reads with `onread`.
-    return this.#open(server, instance, onread ? [REPORTING_TUNNEL_PROTOCOL] : [], onread);
+    return this.#open(
+      server,
+      instance,
+      onread ? REPORTING_TUNNEL_PROTOCOL : TUNNEL_PROTOCOL,
+      onread,
+    );
   }
 
-  #open(server: string, instance: string, preferred: string[], onread?: OnReadOpts): Socket {
+  #open(server: string, instance: string, protocol: string, onread?: OnReadOpts): Socket {
     if (this.#addressOf(server) === undefined)
       return new Socket().destroy(
         serverError('MESH_ERR_MACHINE_SILENT', `The address of ${server} is not known.`),
       );
     // Node's types omit `onread` for TLS.
     const options = {
-      ALPNProtocols: [...preferred, TUNNEL_PROTOCOL],
+      ALPNProtocols: [protocol],
       ...(onread ? { onread } : { allowHalfOpen: true }),
     };
     const via = this.#relays.get(server);

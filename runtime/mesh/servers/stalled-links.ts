@@ -13,7 +13,7 @@ const RESPONSE_MS = 3_000;
 /** Makes a message fill at least one Ethernet packet, because a link may lose only large packets. */
 export const PADDING = '.'.repeat(1_500);
 
-/** Resolves to whether a server responds at all. An older release responds with an error. */
+/** Resolves to whether a server responds at all. */
 export function isResponding(socket: Socket, signal: AbortSignal): Promise<boolean> {
   addAbortSignal(signal, socket);
   socket.write(`GET /padding?${PADDING} HTTP/1.1\r\nHost: mesh\r\nConnection: close\r\n\r\n`);

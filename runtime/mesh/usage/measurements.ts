@@ -31,7 +31,7 @@ export interface Measured {
   readonly instances: UsageByName;
   /** Recent instance events. */
   readonly events: readonly InstanceEvent[];
-  /** The server's incidents and alert channels. Absent from older releases. */
+  /** The server's incidents and alert channels. Absent while the server starts. */
   readonly notices?: NoticesView;
 }
 

@@ -221,7 +221,7 @@ export class Replica {
     }
     const row = JSON.parse(value) as Row;
     const known = this.#columns.get(table) ?? [];
-    // Rows written by an older release have fewer columns, and rows from a newer one have more.
+    // etcd keeps rows from before a column was added, and a newer release may write more columns.
     const names = known.filter((name) => name in row);
     const { given: knownColumns = [], more = [] } = Object.groupBy(Object.entries(row), ([name]) =>
       known.includes(name) ? 'given' : 'more',

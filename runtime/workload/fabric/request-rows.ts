@@ -1,7 +1,6 @@
 /**
  * The open requests of an app. They are stored as its configuration with the restart count -1, which
- * nothing runs with. So the schema and the replicated keys are those that 0.5.0 knows. Each function
- * runs in its caller's transaction.
+ * nothing runs with. Each function runs in its caller's transaction.
  */
 import type { Condition } from '../../../actors/workload/ports/fabric.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';

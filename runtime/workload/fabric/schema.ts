@@ -110,7 +110,7 @@ CREATE TABLE homes (app TEXT PRIMARY KEY, machine TEXT NOT NULL, next TEXT) STRI
 const STEP_7 = 'ALTER TABLE deployments ADD COLUMN hosts TEXT;';
 
 /**
- * All columns hold JSON, and are null for deployments by earlier releases. `homes.origin` records
+ * All columns hold JSON, and are null for the deployments that already exist. `homes.origin` records
  * who requested a data move in progress.
  */
 const STEP_8 = `

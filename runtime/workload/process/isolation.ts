@@ -11,8 +11,8 @@ export interface Isolation {
   readonly hasOwnUsers: boolean;
   /** Why new instances get no sandbox and how to fix that, or null if they get one. */
   readonly noSandbox: { readonly reason: string; readonly advice: string } | null;
-  /** Why container images cannot run, or null if they can. Earlier releases do not report it. */
-  readonly noImages?: Obstacle | null;
+  /** Why container images cannot run, or null if they can. */
+  readonly noImages: Obstacle | null;
   /** The path of each helper program, or null if it is not on the PATH. */
   readonly programs: Readonly<Record<'setpriv' | 'prlimit' | 'pasta', string | null>>;
 }

@@ -72,7 +72,7 @@ describe('changesOf and formatChanges', () => {
     expect(formatChanges(changes)).toBe('back to 3');
   });
 
-  it('describe no changes for deployments made by earlier releases', () => {
+  it('describe no changes for deployments that were stored without them', () => {
     expect(formatChanges(undefined)).toBeUndefined();
   });
 });

@@ -7,13 +7,13 @@ import {
 
 describe('peerSeverity', () => {
   it.each([
-    ['idle', 'idle'],
-    ['requesting', 'busy'],
-    ['idle, last done', 'good'],
-    ['requesting, last timedOut', 'bad'],
-    ['idle, last misbehaved', 'bad'],
-  ])('rates %j as %s', (line, severity) => {
-    expect(peerSeverity(line)).toBe(severity);
+    ['idle', undefined, 'idle'],
+    ['requesting', undefined, 'busy'],
+    ['idle', 'done', 'good'],
+    ['requesting', 'timedOut', 'bad'],
+    ['idle', 'misbehaved', 'bad'],
+  ])('rates %j after %j as %s', (state, outcome, severity) => {
+    expect(peerSeverity(state, outcome)).toBe(severity);
   });
 });
 

@@ -1,8 +1,6 @@
 import { hash } from 'node:crypto';
-import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { refuseOpening } from '../../../../runtime/mesh/apps/gate-guard.ts';
-import { homePaths } from '../../../../runtime/system/home.ts';
+import { mayRouteTo } from '../../../../machines/workload/gate.schema.ts';
 import { deploy, deploymentOf, meshWorld } from '../../../support/mesh/world.ts';
 import { expectRefusal } from '../../../support/thrown-code.ts';
 
@@ -27,13 +25,9 @@ it('a gate opens only for a deployment that says so', async () => {
   await expectRefusal(mesh.rollback('hello'), 'MESH_ERR_FABRIC_NO_ROLLBACK');
   await expectRefusal(deployWith({ allowFrom: ['::/0'] }), 'MESH_ERR_FABRIC_INVALID');
 
-  // Release 0.4.0 routes to endpoints by this pattern, and adopts instances by this file.
-  expect(
-    (await mesh.endpoints('hello')).map(({ url }) => /^(?:https?|unix|h2c):/.test(url)),
-  ).toEqual([false]);
-  const [{ instance }] = await mesh.endpoints('hello');
-  const [stored] = globSync(`${homePaths(world.home).instances}/${instance}/settings.json`);
-  expect(JSON.parse(readFileSync(stored, 'utf8')).type).toBe('worker');
+  // A proxy that has not learned of the gate yet must not use the instance.
+  const endpoints = await mesh.endpoints('hello');
+  expect(endpoints.map((endpoint) => mayRouteTo(endpoint, undefined))).toEqual([false]);
 
   const { deployment } = await deployWith({ basicAuth: [login('ann'), login('bob')] });
   expect(await statusFor('bob')).toBe(200);
@@ -43,15 +37,6 @@ it('a gate opens only for a deployment that says so', async () => {
 
   await deployWith({ basicAuth: false });
   expect(await statusFor('bob')).toBe(200);
-});
-
-it('stores no gate while a server of 0.5.0 runs', async () => {
-  const fabric = { plan: async () => null, gate: async () => ({}) };
-  const servers = { olderServers: () => ['beta'], members: new Map() };
-  const check = (gate) => refuseOpening({ fabric, servers }, { app: 'hello', gate }, {});
-
-  await expect(check({ basicAuth: [login('ann')] })).rejects.toThrow('an older release: beta');
-  await expect(check({})).resolves.toBeUndefined();
 });
 
 it.each([

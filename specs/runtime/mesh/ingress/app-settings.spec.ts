@@ -86,24 +86,15 @@ it('the new edge settings apply if the previous package is lost', async () => {
 });
 
 it.each([
-  [{}, false, undefined],
-  [{}, true, true],
-  [{ drainTimeoutMs: 60_000 }, false, true],
-  [{ drainTimeoutMs: '10s' }, false, true],
-])(
-  'readAppSettings with %j (deployed by 0.2.0: %s) sets drainsStreams to %s',
-  async (fields, isFrom020, drains) => {
-    const manifest = async () => parseManifestSource({ name: 'a', version: '1.0.0', ...fields });
-    const fabric = { history: async () => [], gate: async () => ({}) };
-    const settingsFor = await readAppSettings(
-      fabric,
-      { manifest },
-      {},
-      { isFrom020: () => isFrom020 },
-    );
-    expect(settingsFor([]).drainsStreams).toBe(drains);
-  },
-);
+  [{}, undefined],
+  [{ drainTimeoutMs: 60_000 }, true],
+  [{ drainTimeoutMs: '10s' }, true],
+])('readAppSettings with %j sets drainsStreams to %s', async (fields, drains) => {
+  const manifest = async () => parseManifestSource({ name: 'a', version: '1.0.0', ...fields });
+  const fabric = { history: async () => [], gate: async () => ({}) };
+  const settingsFor = await readAppSettings(fabric, { manifest }, {});
+  expect(settingsFor([]).drainsStreams).toBe(drains);
+});
 
 it.each([
   [{ stopTimeoutMs: 1000 }, 60_000],

@@ -171,11 +171,8 @@ describe('a job run', () => {
     expect(world.history()).toHaveLength(1);
   });
 
-  it.each([
-    ['the manifest allows overlap', { manifest: { overlap: true } }],
-    ['0.2.0 deployed it', { isFrom020: true }],
-  ])('can be started manually during another run if %s', async (_, options) => {
-    await using world = await jobsWorld(options);
+  it('can be started manually during another run if the manifest allows overlap', async () => {
+    await using world = await jobsWorld({ manifest: { overlap: true } });
     await world.nextMinute();
     await world.runByHand();
     expect(world.host.running).toHaveLength(2);

@@ -3,13 +3,13 @@ import { serverError } from '../../../../runtime/mesh/servers/errors.ts';
 import { Heartbeats } from '../../../../runtime/mesh/servers/heartbeats.ts';
 import { until } from '../../../support/until.ts';
 
-it('Heartbeats tracks which peer last saw an unreachable server, and counts an older release as up', async () => {
+it('Heartbeats tracks which peer last saw an unreachable server, and counts one that refuses it as up', async () => {
   const own = () => ({ hasMajority: true, freeBytes: 7, storeTrouble: null });
-  const others = () => ['b', 'c', 'gone', 'old'];
+  const others = () => ['b', 'c', 'gone', 'refusing'];
   const b = new Heartbeats({ name: 'b', address: '', own, others, links: {} });
   const sizes = [];
   const json = async (server: string, path: string) => {
-    if (server === 'old') throw serverError('MESH_ERR_MACHINE_REFUSED', 'There is no condition.');
+    if (server === 'refusing') throw serverError('MESH_ERR_MACHINE_REFUSED', 'Unknown caller.');
     if (server !== 'b') throw serverError('MESH_ERR_MACHINE_SILENT', 'No answer.');
     b.respond('c');
     sizes.push(path.length, JSON.stringify(b.respond('a')).length);

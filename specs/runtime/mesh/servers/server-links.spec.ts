@@ -119,7 +119,7 @@ describe('a broken link', () => {
     await until(() => tunnel.destroyed && app.sockets.size === 0 && !links.relayOf('b'));
   });
 
-  it('is not bypassed through an older release, which cannot relay', async () => {
+  it('is not bypassed through a server that closes the tunnel', async () => {
     await using stack = new AsyncDisposableStack();
     const { links } = await threeServers(stack, { canRelay: false });
     const tunnel = links.open('c', 'relay to b').on('error', () => {});
