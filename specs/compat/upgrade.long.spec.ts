@@ -1,26 +1,26 @@
 /**
- * A running mesh of an earlier release, whose app has keyed actors in PostgreSQL and is under load, upgrades to this one
+ * A running mesh of the previous release, whose app has keyed actors in PostgreSQL and is under load, upgrades to this one
  * without a manual step. Then the app moves to this release of the library. Three servers upgrade one at a time, under load
- * and during commands. The earlier release comes from Git history.
+ * and during commands. A server that is too old is refused. The other releases come from the Git history.
  */
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
-import { chmodSync } from 'node:fs';
+import { chmodSync, readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { build } from 'rolldown';
 import { expect, it } from 'vitest';
-import { PREVIOUS_RELEASE } from '../simulation/commands/command.ts';
+import { connectControl } from '../../runtime/mesh/control/client.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { joinServers, openLab } from '../support/mesh/lab.ts';
 import { instancesOn, serversOn } from '../support/mesh/servers.ts';
 import { steadyLoad } from '../support/mesh/steady-load.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
-import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
-import { RELEASES, ROOT, checkOut, tagsOfRelease } from './releases.ts';
+import { PREVIOUS_RELEASE, ROOT, checkOut } from './releases.ts';
 
 /** Each request sends one event to an account, which passes it on to the ledger. */
 const APP = `
@@ -78,77 +78,69 @@ async function bundleApp(checkout: string, library: string, folder: string): Pro
   });
 }
 
-// Keyed actors exist since 495ea170. Each commit upgrades from the last release, and state.spec.ts opens the state of all.
-for (const release of RELEASES.slice(repetitions(-1, RELEASES.indexOf('495ea170'))))
-  it(
-    `upgrades ${release} and its app without a failed request, or a lost or repeated event`,
-    { ...needs('an earlier release', 'postgres'), ...tagsOfRelease(release) },
-    async () => {
-      await using stack = new AsyncDisposableStack();
-      const folder = stack.use(scratch());
-      chmodSync(folder.path, 0o711);
-      const { url: database } = stack.use(await startPostgres());
-      const earlier = checkOut(release, folder.file('earlier'));
-      const env = { MESH_HOME: folder.file('home'), MESH_APPS_DIR: folder.file('apps') };
-      const plain = (checkout, ...args) =>
-        execa(process.execPath, [join(checkout, 'runtime/cli/main.ts'), ...args], {
-          cwd: folder.path,
-          env,
-        });
-      const mesh = (checkout, ...args) => plain(checkout, '--json', ...args);
-      const json = async (...args) => JSON.parse((await mesh(ROOT, ...args)).stdout);
-      const port = String(await freePort());
-      const app = `http://127.0.0.1:${port}/bank`;
-      const get = async (path) => (await fetch(app + path)).json();
-
-      const up = mesh(earlier, 'up', '--port', port, '--nodes', '1');
-      stack.defer(async () => void (up.kill('SIGTERM'), await up));
-      await Promise.race([once(up.stdout, 'data'), up]);
-      await bundleApp(earlier, release, folder.path);
-      await mesh(earlier, 'env', 'set', 'bank', `DATABASE_URL=${database}`);
-      await mesh(earlier, 'run', 'bank', 'bank', '--min', '2');
-      await bundleApp(ROOT, 'today', folder.path);
-
-      const load = steadyLoad(`${app}/add`, 5, {
-        mayReconnect: true,
-        maxSeconds: 1_800,
-        timeoutMs: 300_000,
+it(
+  'upgrades a mesh and its app without a failed request, or a lost or repeated event',
+  needs('an earlier release', 'postgres'),
+  async () => {
+    await using stack = new AsyncDisposableStack();
+    const folder = stack.use(scratch());
+    chmodSync(folder.path, 0o711);
+    const { url: database } = stack.use(await startPostgres());
+    const earlier = checkOut(PREVIOUS_RELEASE, folder.file('earlier'));
+    const env = { MESH_HOME: folder.file('home'), MESH_APPS_DIR: folder.file('apps') };
+    const plain = (checkout, ...args) =>
+      execa(process.execPath, [join(checkout, 'runtime/cli/main.ts'), ...args], {
+        cwd: folder.path,
+        env,
       });
-      stack.defer(async () => void (await load.stop()));
-      async function moreEvents() {
-        const { length } = await get('/ledger');
-        await until(async () => (await get('/ledger')).length >= length + 5, 'five more events');
-      }
-      await moreEvents();
-      const pids = async () => (await json('ps')).map(({ pid }) => pid);
-      const before = await pids();
-      if (release === '0f76b489') {
-        // Scripts read the servers from stdout, so the headings go to stderr.
-        const { stdout, stderr } = await plain(ROOT, 'upgrade', '--plan');
-        expect(stdout).toBe(hostname());
-        expect(stderr).toMatch(/install\.md:\n(- .*\n)+Servers to upgrade:/);
-      }
-      // Without root, every app gets a step about the user's keys.
-      const { steps = [] } = await json('upgrade');
-      expect(steps.filter(({ step }) => !step.includes('.ssh'))).toEqual([]);
-      await moreEvents();
-      expect([await get('/library'), await pids()]).toEqual([release, before]);
-      await mesh(ROOT, 'run', 'bank', 'bank');
-      await moreEvents();
-      expect(await get('/library')).toBe('today');
+    const mesh = (checkout, ...args) => plain(checkout, '--json', ...args);
+    const json = async (...args) => JSON.parse((await mesh(ROOT, ...args)).stdout);
+    const port = String(await freePort());
+    const app = `http://127.0.0.1:${port}/bank`;
+    const get = async (path) => (await fetch(app + path)).json();
 
-      const { sent, failures } = await load.stop();
-      expect(failures).toEqual([]);
-      const ids = (await get('/accounts')).toSorted();
-      expect([ids.length, new Set(ids).size]).toEqual([sent, sent]);
-      await eventually(async () => expect((await get('/ledger')).toSorted()).toEqual(ids));
-      expect(await json('cluster', 'ls', database)).toMatchObject({
-        supervisors: [{ unowned: 0 }, { unowned: 0 }],
-        deadLetters: { count: 0 },
-        held: { count: 0 },
-      });
-    },
-  );
+    const up = mesh(earlier, 'up', '--port', port, '--nodes', '1');
+    stack.defer(async () => void (up.kill('SIGTERM'), await up));
+    await Promise.race([once(up.stdout, 'data'), up]);
+    await bundleApp(earlier, 'previous', folder.path);
+    await mesh(earlier, 'env', 'set', 'bank', `DATABASE_URL=${database}`);
+    await mesh(earlier, 'run', 'bank', 'bank', '--min', '2');
+    await bundleApp(ROOT, 'today', folder.path);
+
+    const load = steadyLoad(`${app}/add`, 5, {
+      mayReconnect: true,
+      maxSeconds: 1_800,
+      timeoutMs: 300_000,
+    });
+    stack.defer(async () => void (await load.stop()));
+    async function moreEvents() {
+      const { length } = await get('/ledger');
+      await until(async () => (await get('/ledger')).length >= length + 5, 'five more events');
+    }
+    await moreEvents();
+    const pids = async () => (await json('ps')).map(({ pid }) => pid);
+    const before = await pids();
+    // Scripts read the servers from stdout.
+    expect((await plain(ROOT, 'upgrade', '--plan')).stdout).toBe(hostname());
+    await mesh(ROOT, 'upgrade');
+    await moreEvents();
+    expect([await get('/library'), await pids()]).toEqual(['previous', before]);
+    await mesh(ROOT, 'run', 'bank', 'bank');
+    await moreEvents();
+    expect(await get('/library')).toBe('today');
+
+    const { sent, failures } = await load.stop();
+    expect(failures).toEqual([]);
+    const ids = (await get('/accounts')).toSorted();
+    expect([ids.length, new Set(ids).size]).toEqual([sent, sent]);
+    await eventually(async () => expect((await get('/ledger')).toSorted()).toEqual(ids));
+    expect(await json('cluster', 'ls', database)).toMatchObject({
+      supervisors: [{ unowned: 0 }, { unowned: 0 }],
+      deadLetters: { count: 0 },
+      suspended: { count: 0 },
+    });
+  },
+);
 
 /** A version with a release command. Its stable time outlasts the upgrade of a server. */
 function writeShop(folder: string, version: number): string {
@@ -179,56 +171,207 @@ function keepSetting(server, prefix: string) {
   };
 }
 
-// Each commit upgrades from the last frozen release. The nightly proof repeats that from the last commit of 0.5.0.
-for (const release of [RELEASES.at(-1), PREVIOUS_RELEASE])
-  it(
-    `upgrades three servers of ${release} one at a time without losing a request or a command`,
-    {
-      ...needs('an earlier release', 'root', 'ip', 'etcd', 'curl'),
-      ...(release === PREVIOUS_RELEASE && NIGHTLY),
-    },
-    async () => {
-      await using lab = openLab(3);
-      const servers = lab.machines;
-      const earlier = checkOut(release, join(lab.folder, 'earlier'));
-      const shop = (version: number) => writeShop(join(lab.folder, `shop-${version}`), version);
-      for (const server of servers) server.use(earlier);
-      await joinServers(lab, ['alpha', 'beta', 'gamma']);
-      await servers[0].start('run', 'shop', shop(1), '--min', '3');
-      for (const server of servers) await eventually(() => expect(server.get('/shop/')).toBe('v1'));
-      const loads = servers.map((server) => server.load('/shop/'));
-      const history = (server) => JSON.parse(server.mesh('history', 'shop', '--json'));
+const login = (user: string) => `${user}:{SHA}${hash('sha1', 'swordfish', 'base64')}`;
 
-      const names: string[] = [];
-      for (const [at, server] of servers.entries()) {
-        const version = at + 2;
-        const stopSetting = keepSetting(servers[(at + 1) % servers.length], `ROUND_${at}`);
-        // The server that is replaced has accepted this deployment, and the first is also the leader.
-        const deployed = Promise.allSettled([server.start('run', 'shop', shop(version))]);
-        await eventually(() => expect(history(server)[0].generation).toBe(version));
-        server.use(ROOT);
-        await server.start('upgrade');
-        expect(await deployed).toMatchObject([{ status: 'fulfilled' }]);
-        names.push(...(await stopSetting()));
-        for (const one of servers)
-          await eventually(() => expect(one.get('/shop/')).toBe(`v${version}`));
-      }
-      await servers[1].start('rollback', 'shop');
+/**
+ * Writes a project whose gates admit only ann. The package of `team` has a gate of its own, which also admits bob.
+ * Both apps respond with `text` and their secret.
+ */
+function writeProject(folder: string, text: string, more = ''): string {
+  const health = { stableMs: 20, startTimeoutMs: 300_000 };
+  const code = `import { createServer } from 'node:http';
+    createServer((_, response) => response.end('${text} ' + process.env.TOKEN)).listen(process.env.PORT, '127.0.0.1');`;
+  const table = (app: string) =>
+    `[apps.${app}]\nsource = "./${app}"\nedge.basicAuth = ["${login('ann')}"]\n`;
+  put(folder, {
+    'wiki/server.mjs': code,
+    'wiki/mesh.json': JSON.stringify({ health }),
+    'team/server.mjs': code,
+    'team/mesh.json': JSON.stringify({ health, edge: { basicAuth: ['ann', 'bob'].map(login) } }),
+    'tick/server.mjs': `console.log('ticked');`,
+    'apps.toml': table('wiki') + table('team') + more,
+  });
+  return join(folder, 'apps.toml');
+}
 
-      for (const stop of loads) expect((await stop()).failures).toEqual([]);
-      const { stdout: head } = await execa('git', ['-C', ROOT, 'rev-parse', 'HEAD']);
-      for (const server of servers) {
-        await eventually(() => {
-          expect(history(server).map(({ version, outcome }) => `${version} ${outcome}`)).toEqual(
-            [3, 4, 3, 2, 1].map((version) => `${version}.0.0 succeeded`),
+/** What a visitor, bob and ann get from a server's proxy: the body, or else the status. */
+const answersOf = (server, app: string) =>
+  ['', 'bob', 'ann'].map((user) => {
+    const curl = [
+      '-sS',
+      '-m',
+      '5',
+      '-w',
+      '\n%{http_code}',
+      ...(user ? ['-u', `${user}:swordfish`] : []),
+    ];
+    const [, body, status] = /^(.*)\n(\d+)$/s.exec(
+      server.run('curl', ...curl, `http://127.0.0.1:8080/${app}/`),
+    );
+    return status === '200' ? body : Number(status);
+  });
+
+const NEEDS_SERVERS = needs('an earlier release', 'root', 'ip', 'etcd', 'curl');
+const TICK = '[apps.tick]\nsource = "./tick"\nschedule = "* * * * *"\n';
+
+it(
+  'upgrades three servers one at a time without losing a request, a command or a setting',
+  NEEDS_SERVERS,
+  async () => {
+    await using lab = openLab(3);
+    const servers = lab.machines;
+    const earlier = checkOut(PREVIOUS_RELEASE, join(lab.folder, 'earlier'));
+    const shop = (version: number) => writeShop(join(lab.folder, `shop-${version}`), version);
+    const project = (text: string) => writeProject(join(lab.folder, 'project'), text, TICK);
+    const json = (server, ...args) => JSON.parse(server.mesh(...args, '--json'));
+    const history = (server) => json(server, 'history', 'shop');
+    async function expectGated(text: string): Promise<void> {
+      for (const server of servers)
+        for (const app of ['wiki', 'team'])
+          await eventually(() =>
+            expect(answersOf(server, app)).toEqual([401, 401, `${text} ${app}`]),
           );
-          expect(instancesOn(server).map(({ version }) => version)).toEqual(Array(3).fill('3.0.0'));
-        });
-        const { env } = JSON.parse(server.mesh('env', 'ls', 'later', '--json'));
-        expect(Object.keys(env).toSorted()).toEqual(names.toSorted());
-        expect(serversOn(server).map(({ commit }) => commit?.slice(0, 7))).toEqual(
-          Array(3).fill(head.slice(0, 7)),
-        );
+    }
+
+    for (const server of servers) server.use(earlier);
+    await joinServers(lab, ['alpha', 'beta', 'gamma']);
+    await servers[0].start('run', 'shop', shop(1), '--min', '3');
+    for (const app of ['wiki', 'team']) await servers[0].feed(app, 'secret', 'set', app, 'TOKEN');
+    await servers[0].start('apply', project('first'));
+    for (const server of servers) await eventually(() => expect(server.get('/shop/')).toBe('v1'));
+    const loads = servers.map((server) => server.load('/shop/'));
+
+    const names: string[] = [];
+    async function upgrade(at: number): Promise<void> {
+      const [server, version] = [servers[at], at + 2];
+      const stopSetting = keepSetting(servers[(at + 1) % servers.length], `ROUND_${at}`);
+      // The server that is replaced has accepted this deployment, and the first is also the leader.
+      const deployed = Promise.allSettled([server.start('run', 'shop', shop(version))]);
+      await eventually(() => expect(history(server)[0].generation).toBe(version));
+      server.use(ROOT);
+      await server.start('upgrade');
+      expect(await deployed).toMatchObject([{ status: 'fulfilled' }]);
+      names.push(...(await stopSetting()));
+      for (const one of servers)
+        await eventually(() => expect(one.get('/shop/')).toBe(`v${version}`));
+    }
+
+    /** Applies a new version with the command of `checkout`. The gates must stay out of the packages. */
+    async function apply(server, checkout: string, text: string): Promise<void> {
+      server.use(checkout);
+      await server.start('apply', project(text));
+      await expectGated(text);
+      for (const one of [earlier, ROOT]) {
+        server.use(one);
+        expect(
+          json(server, 'apply', project(text), '--plan').apps.flatMap(({ changes }) => changes),
+        ).toEqual([]);
       }
-    },
-  );
+      server.use(checkout);
+    }
+
+    await upgrade(0);
+    await expectGated('first');
+    await apply(servers[0], earlier, 'old-command');
+    await apply(servers[1], ROOT, 'new-command');
+    servers[0].use(ROOT);
+    servers[1].use(earlier);
+    await upgrade(1);
+    await apply(servers[2], earlier, 'old-server');
+    await apply(servers[1], ROOT, 'new-server');
+    await upgrade(2);
+    await servers[1].start('rollback', 'shop');
+
+    for (const stop of loads) expect((await stop()).failures).toEqual([]);
+    await expectGated('new-server');
+    const { stdout: head } = await execa('git', ['-C', ROOT, 'rev-parse', 'HEAD']);
+    for (const server of servers) {
+      await eventually(() => {
+        expect(history(server).map(({ version, outcome }) => `${version} ${outcome}`)).toEqual(
+          [3, 4, 3, 2, 1].map((version) => `${version}.0.0 succeeded`),
+        );
+        expect(instancesOn(server, 'shop').map(({ version }) => version)).toEqual(
+          Array(3).fill('3.0.0'),
+        );
+      });
+      expect(Object.keys(json(server, 'env', 'ls', 'later').env).toSorted()).toEqual(
+        names.toSorted(),
+      );
+      expect(serversOn(server).map(({ commit }) => commit?.slice(0, 7))).toEqual(
+        Array(3).fill(head.slice(0, 7)),
+      );
+      expect(server.log()).not.toMatch(/no route named|latest version of the/);
+    }
+
+    // The cron job runs once for each minute, whichever release is due to start it.
+    const upgradedAt = Date.now();
+    const control = connectControl(servers[0].home);
+    const started = async () =>
+      (await control.job('tick')).runs.flatMap(({ due, startedAt }) =>
+        startedAt ? Date.parse(due) : [],
+      );
+    await until(async () => (await started())[0] > upgradedAt, 'a run after the upgrade', 180_000);
+    const times = await started();
+    expect(times).toEqual(times.map((_, at) => times[0] - at * 60_000));
+  },
+);
+
+/** The last commit of 0.5.0, which knows only the gates in packages. */
+const TOO_OLD = '4318d715';
+const ABOUT_BETA = /beta runs version 0\.5\.0.* Upgrade beta to 0\.6\.0 first/;
+
+it(
+  'refuses to start beside a server of 0.5.0, and keeps gates shut if one returns',
+  NEEDS_SERVERS,
+  async () => {
+    await using lab = openLab(3);
+    const [alpha, beta, gamma] = lab.machines;
+    const joinArgs = () => alpha.mesh('invite').trim().split(' ').slice(1);
+    const control = connectControl(alpha.home);
+    alpha.use(checkOut(PREVIOUS_RELEASE, join(lab.folder, 'previous')));
+    beta.use(checkOut(TOO_OLD, join(lab.folder, 'too-old')));
+    await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
+    await beta.up(...joinArgs(), '--name', 'beta');
+
+    const stateOfAlpha = async () => [
+      await control.info(),
+      readFileSync(join(alpha.home, 'home.json'), 'utf8'),
+    ];
+    const before = await stateOfAlpha();
+    alpha.use(ROOT);
+    await expect(alpha.start('upgrade')).rejects.toThrow(ABOUT_BETA);
+    expect(await stateOfAlpha()).toEqual(before);
+
+    // The lease of beta outlasts it.
+    process.kill((await connectControl(beta.home).info()).pid, 'SIGTERM');
+    await until(() => !beta.has('main.ts'), 'beta has stopped');
+    await alpha.start('upgrade');
+    await alpha.start('apply', writeProject(join(lab.folder, 'project'), 'private'));
+    await alpha.start('run', 'shop', writeShop(join(lab.folder, 'shop'), 1));
+
+    await beta.up('up');
+    await eventually(() => expect(beta.get('/shop/')).toBe('v1'));
+    await eventually(async () => {
+      expect(serversOn(alpha).flatMap(({ problems }) => problems)).toEqual([
+        expect.stringMatching(ABOUT_BETA),
+      ]);
+      expect((await control.notices()).troubles).toMatchObject([
+        { text: expect.stringMatching(ABOUT_BETA) },
+      ]);
+    });
+    // The second instance is placed on beta.
+    await control.scale({ app: 'wiki', min: 2, max: 2 });
+    await eventually(async () => {
+      const { slots } = await control.status('wiki');
+      expect(JSON.stringify(slots.filter(({ node }) => node === 'beta'))).toContain(
+        'MESH_GATE_NEEDS',
+      );
+    });
+    for (const app of ['wiki', 'team']) {
+      expect(answersOf(alpha, app)).toEqual([401, 401, 'private undefined']);
+      expect(answersOf(beta, app)).not.toContain('private undefined');
+    }
+
+    await expect(gamma.up(...joinArgs(), '--name', 'gamma')).rejects.toThrow(ABOUT_BETA);
+  },
+);

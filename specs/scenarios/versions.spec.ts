@@ -1,31 +1,13 @@
-/** One machine with the release before, one with this version. `MESH_BEFORE=COMMIT` names another one to compare with. */
-import { execFileSync } from 'node:child_process';
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+/** One server of the previous release and one of this release, which are upgraded by a restart. */
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { execa } from 'execa';
 import { expect, it } from 'vitest';
 import type { Deployment } from '../../machines/workload/plan.ts';
+import { PREVIOUS_RELEASE, ROOT, checkOut } from '../compat/releases.ts';
 import { openLab, type LabServer } from '../support/mesh/lab.ts';
 import { instancesOn, statesOn } from '../support/mesh/servers.ts';
-import { steadyLoad } from '../support/mesh/steady-load.ts';
-import { needs, releaseBefore } from '../support/needs.ts';
-import { NIGHTLY } from '../support/repetitions.ts';
-import { scratch } from '../support/scratch.ts';
-import { eventually, until } from '../support/until.ts';
-
-const ROOT = fileURLToPath(new URL('../..', import.meta.url));
-
-/** Sources of the release before, with the packages of this one. */
-function checkOut(folder: string): string {
-  const before = join(folder, 'before');
-  mkdirSync(before);
-  const archive = ['-C', ROOT, 'archive', releaseBefore() ?? 'HEAD'];
-  const input = execFileSync('git', archive, { maxBuffer: 1e9 });
-  execFileSync('tar', ['-x', '-C', before], { input });
-  symlinkSync(join(ROOT, 'node_modules'), join(before, 'node_modules'));
-  return before;
-}
+import { needs } from '../support/needs.ts';
+import { eventually } from '../support/until.ts';
 
 function write(folder: string, text: string): string {
   writeFileSync(
@@ -42,7 +24,7 @@ const need = needs('root', 'ip', 'etcd', 'curl', 'an earlier release');
 it('deploys across servers of two versions, and upgrades them one at a time', need, async () => {
   await using lab = openLab(2);
   const [alpha, beta] = lab.machines as [LabServer, LabServer];
-  const before = checkOut(lab.folder);
+  const before = checkOut(PREVIOUS_RELEASE, join(lab.folder, 'before'));
   for (const server of lab.machines) server.use(before);
   await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
   const [, ...command] = alpha.mesh('invite').trim().split(' ');
@@ -68,49 +50,19 @@ it('deploys across servers of two versions, and upgrades them one at a time', ne
     for (const one of lab.machines)
       await eventually(() => expect(one.get('/hello/')).toContain(text));
   }
-  // The machine of the release before carried it out, and does not know who wanted it.
   await eventually(() => {
-    const [newest, own] = JSON.parse(beta.mesh('history', 'hello', '--json')) as Deployment[];
-    expect(newest).toMatchObject({ generation: 3, outcome: 'succeeded' });
-    expect(newest).not.toHaveProperty('changes');
-    expect(own).toMatchObject({ generation: 2, outcome: 'succeeded' });
-    expect(own?.origin?.by).toMatch(/@/);
-    expect(own?.changes).toEqual([{ kind: 'version', from: '0.0.0' }]);
+    const history = JSON.parse(beta.mesh('history', 'hello', '--json')) as Deployment[];
+    const entry = {
+      outcome: 'succeeded',
+      origin: { by: expect.stringContaining('@') },
+      changes: [{ kind: 'version', from: '0.0.0' }],
+    };
+    expect(history.slice(0, 2)).toMatchObject(
+      [3, 2].map((generation) => ({ ...entry, generation })),
+    );
   });
   for (const end of loads) expect((await end()).failures).toEqual([]);
   await upgrade(alpha);
   alpha.mesh('restart', 'hello');
   expect(beta.get('/hello/')).toContain('three');
 });
-
-// compat/upgrade.long.spec.ts does the same with an app that has keyed actors.
-it(
-  '`mesh upgrade` replaces a mesh of the previous release without a failed request',
-  { ...needs('an earlier release'), ...NIGHTLY },
-  async () => {
-    using folder = scratch();
-    const main = 'runtime/cli/main.ts';
-    const before = join(checkOut(folder.path), main);
-    const env = { MESH_HOME: folder.file('home'), MESH_APPS_DIR: folder.file('apps') };
-    const run = (program, ...args) =>
-      execa(process.execPath, [program, ...args], { cwd: folder.path, env, reject: false });
-    const up = run(before, 'up', '--port', '0', '--nodes', '1');
-    let output = '';
-    up.stderr?.on('data', (text) => (output += text));
-    await until(
-      () => /serves at (http:\S+?)[,.]?\s/.test(output),
-      () => output,
-    );
-    const [, url] = /serves at (http:\/\/[\d.:]+)/.exec(output) ?? [];
-    expect(await run(before, 'run', 'hello', write(folder.path, 'one'))).toMatchObject({
-      exitCode: 0,
-    });
-    const load = steadyLoad(`${url}/hello/`, 50, { mayReconnect: true });
-    expect(await run(join(ROOT, main), 'upgrade')).toMatchObject({ exitCode: 0 });
-    const { stdout } = await run(join(ROOT, main), 'history', 'hello', '--json');
-    expect(JSON.parse(stdout)).toMatchObject([{ generation: 1, outcome: 'succeeded' }]);
-    expect((await load.stop()).failures).toEqual([]);
-    up.kill('SIGTERM');
-    await up;
-  },
-);

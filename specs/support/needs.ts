@@ -39,26 +39,17 @@ const hasIpv6 = (): boolean =>
   Object.values(networkInterfaces()).some((rows) => rows?.some(({ family }) => family === 'IPv6'));
 const isRoot = process.getuid?.() === 0;
 
-/** Takes the place of a release until the first one has a tag. */
-const BEFORE_RELEASES = '2dbe2e91c07326e4d42bd567dd413990fc939350';
+/** A commit from before the first release. A clone that has it has every release. */
+const BEFORE_RELEASES = '2dbe2e91';
 
-/** What this version has to work beside: `MESH_BEFORE`, or the last tag. Undefined in a clone without history. */
-export function releaseBefore(): string | undefined {
-  const git = (...args: string[]): string | undefined => {
-    const { status, stdout } = spawnSync('git', args, { cwd: import.meta.dirname });
-    return status === 0 ? stdout.toString().trim() : undefined;
-  };
-  return (
-    process.env['MESH_BEFORE'] ??
-    git('describe', '--tags', '--abbrev=0') ??
-    git('rev-parse', '--verify', '--quiet', `${BEFORE_RELEASES}^{commit}`)
-  );
-}
+const hasCommit = (commit: string): boolean =>
+  spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: import.meta.dirname })
+    .status === 0;
 
 const NEEDS = {
   'an earlier release': {
-    isHere: () => releaseBefore() !== undefined,
-    missing: 'this clone has no earlier release (git fetch --unshallow --tags)',
+    isHere: () => hasCommit(BEFORE_RELEASES),
+    missing: 'this clone has no earlier release (git fetch --unshallow)',
   },
   bwrap: program('bwrap'),
   caddy: program('caddy'),
