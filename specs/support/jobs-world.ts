@@ -127,7 +127,9 @@ export async function jobsWorld({
       const rows = () => servers.flatMap(({ runs }) => runs.rows());
       const recorded = () => history(app).filter((run) => run.due === due);
       await until(() => recorded().length > 0 && rows().every(({ state }) => state !== 'starting'));
-      await scheduled(servers[0], app);
+      // The other servers notice the claim only after a pause.
+      const hasRun = ({ runs }) => runs.history(app).some((run) => run.due === due);
+      await scheduled(servers.find(hasRun), app);
       return recorded();
     },
     /** Starts a run as `mesh job run` does. */
