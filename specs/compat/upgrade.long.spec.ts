@@ -271,6 +271,11 @@ it(
     }
 
     await upgrade(0);
+    // The servers of 0.6.0 share a list that this release does not know.
+    const list = { release: '0.3.0', apps: { gone: { values: ['x'], packages: [], path: [] } } };
+    put(servers[2].home, { 'earlier-release.json': JSON.stringify(list) });
+    const shared = () => readFileSync(join(servers[1].home, 'earlier-release.json'), 'utf8');
+    await eventually(() => expect(JSON.parse(shared())).toEqual(list));
     await expectGated('first');
     await apply(servers[0], earlier, 'old-command');
     await apply(servers[1], ROOT, 'new-command');

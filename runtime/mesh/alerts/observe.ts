@@ -28,8 +28,9 @@ import type { MeshParts } from '../compose.ts';
 import type { JobRun } from '../control/mesh-control.ts';
 import { formatLastGood, readBackupSettings, readSharedBackups } from '../data/backup-settings.ts';
 import { LOST, failureOf, readHistory, wasInterrupted } from '../jobs/job-history.ts';
+import { isTooOld } from '../../system/oldest-release.ts';
 import { SERVER_CERTIFICATE_MS } from '../servers/ca.ts';
-import { formatTooOld, isTooOld } from '../servers/server-problems.ts';
+import { formatTooOld } from '../servers/server-problems.ts';
 import { linkIncidents } from './link-incidents.ts';
 import { checkLostRun, lostRunKey, type LostRun } from './lost-runs.ts';
 import { oneLine, formatDuration } from './message.ts';
@@ -594,7 +595,7 @@ export class Observer {
     for (const { name, version } of servers.view()) {
       const versionKey = `version ${name}`;
       ends.set(versionKey, `${name} no longer runs a version that is too old`);
-      if (isTooOld(version))
+      if (version && isTooOld(version))
         problems.push({
           ...about,
           key: versionKey,

@@ -1,11 +1,12 @@
 /** Keeps a server from starting beside servers whose version is too old. */
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
+import { isTooOld } from '../../system/oldest-release.ts';
 import { serverError } from './errors.ts';
 import { whyUnreachable } from './join-mesh.ts';
 import { withQuorum } from './quorum.ts';
 import type { ServerIdentity } from './server-identity.ts';
-import { formatTooOld, isTooOld } from './server-problems.ts';
+import { formatTooOld } from './server-problems.ts';
 
 /** What a live server publishes about itself. */
 interface ServerInfo {

@@ -1,6 +1,6 @@
 /** Describes the problems of a mesh's servers in sentences for the operator. */
-import compare from 'semver/functions/compare.js';
 import type { DataHome } from '../../../machines/workload/plan.ts';
+import { OLDEST_RELEASE, isTooOld } from '../../system/oldest-release.ts';
 import { VERSION } from '../../system/version.ts';
 import { formatDuration } from '../alerts/message.ts';
 import type { BrokenLink, StoreTrouble } from './heartbeats.ts';
@@ -65,14 +65,8 @@ const CLOCK_OFF_MS = 5_000;
 export const isDiskFull = (freeBytes: number | null): boolean =>
   freeBytes !== null && freeBytes < FULL_BYTES;
 
-const OLDEST_VERSION = '0.6.0';
-
-/** Whether a server of this version cannot share a mesh with this one. 0.0.0 stands for an unknown version. */
-export const isTooOld = (version: string | null): boolean =>
-  version !== null && !version.startsWith('0.0.0') && compare(version, OLDEST_VERSION) < 0;
-
-export const formatTooOld = (name: string, version: string | null): string =>
-  `${name} runs version ${version}, which cannot share a mesh with ${VERSION}. Upgrade ${name} to ${OLDEST_VERSION} first.`;
+export const formatTooOld = (name: string, version: string): string =>
+  `${name} runs version ${version}, which cannot share a mesh with ${VERSION}. Upgrade ${name} to ${OLDEST_RELEASE} first.`;
 
 const ETCD_PROBLEMS: Readonly<Record<StoreTrouble, (name: string) => string>> = {
   lost: (name) =>
@@ -104,7 +98,7 @@ export function problemsOf(one: Status, all: readonly Status[]): readonly string
         : `${name} is unreachable. It was last seen by ${heardBy} at ${heardAt.replace(/\.\d+/, '')}.`,
     ];
   const problems = one.isHere ? isolationOf(one, all) : [];
-  if (isTooOld(one.version)) problems.push(formatTooOld(name, one.version));
+  if (one.version && isTooOld(one.version)) problems.push(formatTooOld(name, one.version));
   if (!one.isHere && hasMajority === false && all.some((other) => other.hasMajority))
     problems.push(`${name} is reachable, but has no contact with the etcd quorum.`);
   problems.push(...brokenLinksOf(one, all).map((link) => formatBrokenLink(name, link)));
