@@ -114,7 +114,7 @@ async function make() {
     await send('single', { type: 'forward' });
     await send('crashing', { type: 'break' });
     tree.send('shop/crashing', { type: 'poison' });
-    await until(() => tree.describe().children[3].setAside);
+    await until(() => tree.describe().children[3].suspended);
   }
 
   for (const caller of CALLERS) await send(caller, { type: 'pay', caller });

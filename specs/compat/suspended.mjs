@@ -42,7 +42,7 @@ async function until(holds) {
   }
 }
 const itemsOf = async (tree, path) => (await tree.read(`shop/${path}`))?.context.items;
-const heldIn = async (tree) => (await tree.cluster.count('shop/keyed'))[0]?.held;
+const suspendedIn = async (tree) => (await tree.cluster.count('shop/keyed'))[0]?.suspended;
 
 if (process.argv[2] === 'make') {
   const first = await start('open');
@@ -52,12 +52,12 @@ if (process.argv[2] === 'make') {
   await first.stop();
   const second = await start('renamed');
   await send(second, 'keyed/k', 'queued');
-  await until(() => heldIn(second));
+  await until(() => suspendedIn(second));
   process.kill(process.pid, 'SIGKILL');
 }
 const unfit = await start('renamed');
-await until(() => heldIn(unfit));
-const single = unfit.describe().children[1].setAside?.cause.code;
+await until(() => suspendedIn(unfit));
+const single = unfit.describe().children[1].suspended?.cause.code;
 await unfit.stop();
 const tree = await start('open');
 await until(async () => (await itemsOf(tree, 'keyed/k')).length === 2);
