@@ -27,7 +27,7 @@ const configSchema = z.strictObject({
   /** Use 0 for any free port. */
   port: z.int().min(0).max(65_535),
   history: z.strictObject({
-    /** Earlier releases wrote `fs`. Their files are imported when the database is opened. */
+    /** A configuration from 0.1.0 may have `fs`. That store's files are imported when the database is opened. */
     store: z.enum(['sqlite', 'etcd']).or(z.literal('fs').transform(() => 'sqlite' as const)),
     folder: z.string().min(1),
   }),

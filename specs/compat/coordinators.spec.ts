@@ -1,5 +1,5 @@
 /** Folders of Coordinators that 69e8fdd made, opened by this release: what it served last, and a history in files. */
-import { cpSync } from 'node:fs';
+import { cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
@@ -21,10 +21,17 @@ describe('a Coordinator of 69e8fdd', () => {
   it('refuses a generation older than the last one it served', async () => {
     using folder = scratch();
     const paths = await opened(folder, 'coordinator-rolled-back');
+    const floor = join(paths.folder, 'floor.json');
+    cpSync(floor, folder.file('floor.json'));
+    expect((await createMinimumGenerationFile(paths.minimum).read())?.generation).toBe(2);
+    expect(existsSync(floor)).toBe(false);
+
     const store = createMinimumGenerationFile(paths.minimum);
     expect((await store.read())?.generation).toBe(2);
     await store.raise({ generation: 3, transition: 'ab'.repeat(32) });
-    expect((await store.read())?.generation).toBe(3);
+    // A file that comes back, as from a backup, lowers nothing.
+    cpSync(folder.file('floor.json'), floor);
+    expect((await createMinimumGenerationFile(paths.minimum).read())?.generation).toBe(3);
   });
 
   it('keeps the history that it stored in files', async () => {

@@ -81,8 +81,8 @@ export interface MinimumGeneration {
   readonly transition: Digest;
   /**
    * SubjectPublicKeyInfo of the mesh's transition signing key, in hex. The seed never changes, so a
-   * latest transition signed by another key is corruption. Absent in files written by earlier
-   * releases.
+   * latest transition signed by another key is corruption. Absent in a value that was merged
+   * from `floor.json`.
    */
   readonly signingKey?: string;
 }

@@ -57,9 +57,7 @@ export interface ProcessFacts {
   readonly instance: string;
   /** The app that the spore runs as. A policy can list the app instead of each version. */
   readonly app?: string;
-  /**
-   * The id of the key that signed the spore. Older Coordinators reject evidence with this field.
-   */
+  /** The id of the key that signed the spore. Only the built-in Coordinator needs it. */
   readonly signer?: string;
 }
 

@@ -7,10 +7,7 @@ import type { IssuedIdentity } from './identity-files.ts';
 /** The trust domain and roots that a current certificate must match. */
 export interface TrustState {
   readonly trustDomain: string;
-  /**
-   * The trusted roots, starting with the one that issues. Empty if the Coordinator is an older
-   * release.
-   */
+  /** The trusted roots, starting with the one that issues. */
   readonly roots: readonly Pick<RootEntry, 'serialNumber' | 'trustedUntil'>[];
 }
 

@@ -188,7 +188,7 @@ function openHistory(path: string): Database {
 }
 
 /**
- * Imports, once, the files that an earlier release stored in the same directory:
+ * Imports, once, the files that the store `fs` of 0.1.0 kept in the same directory:
  * `manifests/SHA256`, `policies/SHA256`, `transitions/SHA256`, `transitions/latest` and
  * `deliveries/ID`. The files are left in place.
  */

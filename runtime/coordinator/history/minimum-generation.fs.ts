@@ -3,9 +3,9 @@
  *
  *     {"generation":3,"transition":"<64 hex>","signingKey":"<SubjectPublicKeyInfo, hex>"}
  *
- * Earlier releases used `floor.json`, without a signing key. That file is still read but never written.
+ * A stored `floor.json` has the same format without the signing key. It is merged at the first use, and deleted.
  */
-import { readFile } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import {
@@ -25,8 +25,6 @@ import { unavailable } from './content.ts';
 /** The lock is held only while one small file is written. */
 const LOCK_TIMEOUT_MS = 5_000;
 
-const FORMER_NAME = 'floor.json';
-
 const minimumSchema = z.strictObject({
   generation: z.int().min(1).max(GENERATIONS_MAX),
   transition: z.string().refine(isDigest),
@@ -37,33 +35,47 @@ const minimumSchema = z.strictObject({
 });
 
 /** Stores the minimum generation at `path`, whose directory must exist. */
-export const createMinimumGenerationFile = (path: string): MinimumGenerationStore => ({
-  read: () => readMinimum(path),
-  raise: async (minimum) => {
-    const done = await withFileLock(path, LOCK_TIMEOUT_MS, async () => {
-      const stored = await readMinimum(path);
-      if (!isRaised(stored, minimum)) return;
-      const text = JSON.stringify(minimumSchema.parse(minimum));
-      await writeFileAtomic(path, text, { mode: 0o600 });
-    }).catch((cause: unknown) => {
-      throw unavailable(`Raising the minimum generation in ${path}`, cause);
-    });
-    if (!done)
-      throw historyError(
-        'MESH_ERR_HISTORY_UNAVAILABLE',
-        `Cannot raise the minimum generation: ${path} is locked by another process.`,
-      );
-  },
-});
-
-/** Returns the higher of the values in the current file and the legacy file. */
-async function readMinimum(path: string): Promise<MinimumGeneration | null> {
-  const paths = [path, join(dirname(path), FORMER_NAME)];
-  const [own = null, former = null] = await Promise.all(paths.map(readFileOf));
-  return former !== null && (own === null || own.generation < former.generation) ? former : own;
+export function createMinimumGenerationFile(path: string): MinimumGenerationStore {
+  let isMerged = false;
+  const merged = async (): Promise<string> => {
+    if (!isMerged) await mergeFloor(path);
+    isMerged = true;
+    return path;
+  };
+  return {
+    read: async () => readMinimum(await merged()),
+    raise: async (minimum) => raiseMinimum(await merged(), minimum),
+  };
 }
 
-async function readFileOf(path: string): Promise<MinimumGeneration | null> {
+/** The file is deleted last, so a crash only repeats the merge. */
+async function mergeFloor(path: string): Promise<void> {
+  const floorPath = join(dirname(path), 'floor.json');
+  const floor = await readMinimum(floorPath);
+  if (floor === null) return;
+  await raiseMinimum(path, floor);
+  await rm(floorPath, { force: true }).catch((cause: unknown) => {
+    throw unavailable(`Deleting ${floorPath}`, cause);
+  });
+}
+
+async function raiseMinimum(path: string, minimum: MinimumGeneration): Promise<void> {
+  const done = await withFileLock(path, LOCK_TIMEOUT_MS, async () => {
+    const stored = await readMinimum(path);
+    if (!isRaised(stored, minimum)) return;
+    const text = JSON.stringify(minimumSchema.parse(minimum));
+    await writeFileAtomic(path, text, { mode: 0o600 });
+  }).catch((cause: unknown) => {
+    throw unavailable(`Raising the minimum generation in ${path}`, cause);
+  });
+  if (!done)
+    throw historyError(
+      'MESH_ERR_HISTORY_UNAVAILABLE',
+      `Cannot raise the minimum generation: ${path} is locked by another process.`,
+    );
+}
+
+async function readMinimum(path: string): Promise<MinimumGeneration | null> {
   const text = await readFile(path, 'utf8').catch((error: unknown) => {
     if (codeOf(error) === 'ENOENT') return undefined;
     throw unavailable(`Reading the minimum generation from ${path}`, error);
