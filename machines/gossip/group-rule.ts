@@ -11,8 +11,10 @@
 import { historyOf, type Linked } from './group-history.ts';
 
 /**
- * `create` and `adopt` are roots. An `adopt` lists the members of a group that an earlier release kept.
+ * `create` and `adopt` are roots. An `adopt` lists the members of a group that began without signed updates.
  * `exclude` and `leave` are removals. A `move` announces its author's next identity key.
+ *
+ * Stored logs contain `adopt` and `restates`, and all members must compute the same result from them.
  */
 export const UPDATE_TYPES = [
   'create',
@@ -31,7 +33,7 @@ export interface GroupUpdate extends Linked {
   readonly by: string;
   /** Public keys, or for a `key` update the hash of the secret. */
   readonly subjects: readonly string[];
-  /** The member on an earlier release whose message or files the author restates. */
+  /** The member whose unsigned change, from a text or from files, the author restates. */
   readonly restates?: string | undefined;
   /** For `adopt`: the generation of the group's key. */
   readonly generation?: number | undefined;
@@ -74,7 +76,7 @@ export function groupStateOf<Update extends GroupUpdate>(
     if (identityOf(key) !== identityOf(update.by))
       links.set(identityOf(key), identityOf(update.by));
 
-  // An earlier release's key change is restated as a leave, which a signed move supersedes.
+  // An unsigned key change is restated as a leave, which a signed move supersedes.
   const allRemovals = factsOf('exclude', 'leave').filter(
     ({ update, key }) => !(update.type === 'leave' && update.restates && moves.has(key)),
   );
@@ -88,7 +90,7 @@ export function groupStateOf<Update extends GroupUpdate>(
     const earlier = alike(removal).filter(({ update }) => knew(removal.update, update));
     rounds.set(removal, 1 + earlier.reduce((max, one) => Math.max(max, rounds.get(one) ?? 0), 0));
   }
-  /** Every upgraded member restates an earlier release's removal, and any of these copies stands for all. */
+  /** Every member restates an unsigned removal, and any of these copies stands for all. */
   const copiesOf = (removal: Fact<Update>): Fact<Update>[] =>
     removal.update.restates === undefined
       ? [removal]
@@ -101,7 +103,7 @@ export function groupStateOf<Update extends GroupUpdate>(
   const groupKeys = ofType('key');
   const keysByHash = Map.groupBy(groupKeys, ({ subjects }) => subjects[0]);
   const keysByParent = Map.groupBy(groupKeys, ({ by, parents }) => `${by} ${parents.join()}`);
-  /** A member that took a removal before its upgrade has no copy of it, but has the key that came with it. */
+  /** A member that took a removal before it had a log has no copy of it, but has the key that came with it. */
   const answers = (seat: Update, removal: Fact<Update>): boolean =>
     follows(seat, removal) ||
     (keysByParent.get(`${removal.update.by} ${removal.update.id}`) ?? []).some(({ subjects }) =>
@@ -126,7 +128,7 @@ export function groupStateOf<Update extends GroupUpdate>(
         ),
     );
   const roots = all.filter(isRoot);
-  /** 0.4.0 keeps no record of an exclusion, other than a newer key whose list lacks the member. */
+  /** Files from 0.4.0 have no record of an exclusion, other than a newer key whose list lacks the member. */
   const isOutdated = ({ update, key }: Fact<Update>): boolean =>
     removalsOf(key).length === 0 &&
     roots.some(
@@ -225,27 +227,11 @@ export function groupStateOf<Update extends GroupUpdate>(
       return wanted.every((removal) => made.some((update) => follows(update, removal)));
     },
 
-    /** Whether a member, or a peer that has merely left, made a group key after all exclusions, and nobody has replaced it. */
-    isKeyUsable(hash: string): boolean {
-      // A root's list may be the only record of an exclusion.
-      const isOmitted = (seat: Fact<Update>) =>
-        isOutdated(seat) && standingOf(seat.key) !== 'member';
-      const records = factsOf('adopt').some(isOmitted) ? roots : [];
-      return groupKeys.some(
-        (update) =>
-          update.subjects[0] === hash &&
-          ['member', 'left'].includes(standingOf(update.by)) &&
-          allRemovals.every((removal) => isLeave(removal) || follows(update, removal)) &&
-          records.every((root) => knew(update, root)) &&
-          !groupKeys.some((later) => later.subjects[0] !== hash && knew(later, update)),
-      );
-    },
-
     /** A member gets the keys that had not been replaced when it was invited. */
     keysFor(member: string): Update[] {
       const seat = members.get(member);
       if (seat === undefined) return [];
-      // A root that lacks the member may belong to a peer that has excluded it on an earlier release.
+      // A root that lacks the member may belong to a peer that excluded it before the group had a log.
       if (isRoot(seat))
         return groupKeys.filter((key) => seatsOf(member).some(({ update }) => knew(key, update)));
       const earlier = groupKeys.filter((update) => knew(seat, update));

@@ -11,8 +11,7 @@
  *
  * Outside the handshake, a `receipt` tells an author that direct or group messages have arrived.
  * A reader that lacks direct messages sends a `gap`, and their author answers with a `gap_fill`.
- * `key_replaced` tells a peer that it signs with a former key. Releases up to 0.4.0 reject these three
- * types, and keep working without them.
+ * `key_replaced` tells a peer that it signs with a former key.
  */
 import { z } from 'zod';
 import { messageIdSchema, peerIdSchema, signingKeySchema } from './envelope.ts';

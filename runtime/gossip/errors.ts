@@ -21,10 +21,9 @@ export const PEER_ERRORS = {
       'truncated, or encrypted for someone else.',
   },
   MESH_ERR_SEALED_GROUP_KEY: {
-    hint: 'Create one with `openssl rand -hex 32`, mode 0600, and give it to every member.',
+    hint: 'List the groups of this peer with `mesh group ls`, or accept an invitation with `mesh group join GROUP`.',
     explain:
-      'A group key file holds 64 lower-case hex digits (32 random bytes), and only its owner ' +
-      'may read it.',
+      'A peer has the key of a group only after it has created or joined that group, and until it leaves.',
   },
   MESH_ERR_PEER_HOME: {
     hint: 'Make the state directory writable for this user, or choose another one with --home.',

@@ -21,7 +21,7 @@ export interface Position {
 
 /**
  * Added to `header.seq` of every numbered message, to show that its author answers gap reports. The
- * nonce has no room for flags, and earlier releases give `seq` no meaning.
+ * nonce has no room for flags, so they are in `seq`.
  */
 export const FILLS_GAPS = 2 ** 48;
 /** Added as well if a key change comes before the message. */
@@ -41,7 +41,7 @@ export function positionBytes({ stream, sequence, oldest, waitSeconds }: Positio
   return bytes;
 }
 
-/** Undefined for other kinds, protocol messages, and messages of earlier releases. */
+/** Undefined for other kinds, protocol messages, and messages that were written before 0.4.0. */
 export function positionOf({ header, body }: Envelope): Position | undefined {
   if (header.kind !== 'direct') return undefined;
   // 24 characters hold the body's type byte and the position.

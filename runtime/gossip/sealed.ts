@@ -8,11 +8,9 @@
  * libsodium does (RFC 7748 §4.1). Both the sender and the recipient can decrypt a direct message.
  * The signed envelope names both, so the ciphertext does not bind them again.
  */
-import { constants, closeSync, fstatSync, openSync, readFileSync } from 'node:fs';
 import { ed25519 } from '@noble/curves/ed25519.js';
 import nacl from 'tweetnacl';
 import { isAcceptableKey } from '../system/ed25519.ts';
-import { savedText, trimmedLines } from '../system/saved-text.ts';
 import { peerError } from './errors.ts';
 
 const DIRECT = 1;
@@ -59,17 +57,6 @@ export function sealGroup(
 export function openGroup(body: Uint8Array, groupKey: Uint8Array): Uint8Array {
   const { nonce, box } = partsOf(GROUP, body);
   return opened(nacl.secretbox.open(box, nonce, groupKey));
-}
-
-/**
- * Reads a group's current and former keys from a file with mode 0600, one key of 64 lower-case hex
- * digits per line. Throws MESH_ERR_SEALED_GROUP_KEY.
- */
-export function readGroupKeys(path: string): readonly Uint8Array[] {
-  const lines = trimmedLines(readSmallPrivateFile(path).trim());
-  if (!lines.every((line) => /^[0-9a-f]{64}$/.test(line)))
-    throw groupKeyError(path, 'it is not 64 lower-case hex digits');
-  return lines.map((line) => Uint8Array.from(Buffer.from(line, 'hex')));
 }
 
 /**
@@ -138,27 +125,3 @@ function opened(text: Uint8Array | null): Uint8Array {
 
 const openError = (found: string): Error =>
   peerError('MESH_ERR_SEALED_OPEN', `Cannot decrypt the message: ${found}.`);
-
-/** Each key takes 65 bytes with its newline, and the file also holds former keys. */
-const GROUP_FILE_BYTES_MAX = 2048;
-
-function readSmallPrivateFile(path: string): string {
-  let fd: number;
-  try {
-    fd = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
-  } catch (cause) {
-    throw groupKeyError(path, 'it cannot be opened', cause);
-  }
-  try {
-    const { mode, size } = fstatSync(fd);
-    if ((mode & constants.S_IFMT) !== constants.S_IFREG || size > GROUP_FILE_BYTES_MAX)
-      throw groupKeyError(path, 'it is not a small regular file');
-    if ((mode & 0o077) !== 0) throw groupKeyError(path, 'other users can access it');
-    return savedText(readFileSync(fd), path, { isLenient: true });
-  } finally {
-    closeSync(fd);
-  }
-}
-
-const groupKeyError = (path: string, found: string, cause?: unknown): Error =>
-  peerError('MESH_ERR_SEALED_GROUP_KEY', `Cannot read the group key ${path}: ${found}.`, { cause });

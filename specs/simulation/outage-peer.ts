@@ -8,6 +8,7 @@ import type { RelayClient } from '../../actors/gossip/ports/relay-client.ts';
 import type { Random } from '../../machines/kernel/random.ts';
 import { createEnvelopeVerifier } from '../../runtime/gossip/envelope-crypto.ts';
 import { gossipTree } from '../../runtime/gossip/gossip-tree.ts';
+import { importGroupFiles } from '../../runtime/gossip/groups/import-files.ts';
 import { followGroups, groupProtocol } from '../../runtime/gossip/groups/protocol.ts';
 import type { MessageView } from '../../runtime/gossip/message-view.ts';
 import { metaCodec } from '../../runtime/gossip/meta-codec.ts';
@@ -39,7 +40,7 @@ export interface OutageParts {
 
 const never = () => new Promise<never>(() => undefined);
 
-/** Key files and group files are real. */
+/** Key files are real, and so are the group files of 0.6.0. */
 export const isWritingFiles = (): boolean =>
   process.getActiveResourcesInfo().some((name) => /^(?:FSReq|CloseReq)/.test(name));
 
@@ -131,6 +132,8 @@ export class OutagePeer {
     const time = { boot: () => null, isTimeKnown: () => true };
     const path = this.isRestorable ? peerPaths(this.#home).store : ':memory:';
     this.#store = await openPeerStore({ path, clock, random, ...time });
+    const [store, own, home] = [this.#store, this.own, this.#home];
+    await importGroupFiles(groupPartsOf({ store, own, clock, home, paths: peerPaths(home) }));
   }
 
   close(): Promise<void> {

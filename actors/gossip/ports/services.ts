@@ -30,7 +30,7 @@ export interface GapProtocol {
   /** Queues receipts for those of `received` that are in the feed, and for all released messages. */
   confirm(ports: GossipPorts, received: readonly { readonly envelope: Envelope }[]): Promise<void>;
   /** Releases the messages whose wait is over, and reports the remaining gaps to their authors. */
-  report(ports: GossipPorts, options: { readonly isDrained: boolean }): Promise<void>;
+  report(ports: GossipPorts): Promise<void>;
   answer(ports: GossipPorts, gap: Gap): Promise<void>;
   /** Stores what a fill repeats, and passes what it declares void. Idempotent. */
   accept(

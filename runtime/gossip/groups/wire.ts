@@ -4,7 +4,7 @@
  *     body := {"group": base64 of a direct box with the JSON of `messageSchema`, "key": the sender's public key}
  *
  * The body travels in a `meta` envelope. A direct message would add a row to both feeds for every
- * greeting, and earlier releases would display its secrets. They count this one as a refusal.
+ * greeting.
  */
 import { hash, randomBytes } from 'node:crypto';
 import { z } from 'zod';

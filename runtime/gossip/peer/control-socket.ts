@@ -10,8 +10,9 @@ import { isListening } from '../../system/socket/is-listening.ts';
 import type { Operation, SocketApi } from '../../system/socket/operation.ts';
 import { connectSocket } from '../../system/socket/socket-client.ts';
 import { peerError } from '../errors.ts';
+import { importGroupFiles } from '../groups/import-files.ts';
 import { MESSAGES_MAX } from './find.ts';
-import { createPeerApi } from './peer-api.ts';
+import { createPeerApi, groupPartsOf } from './peer-api.ts';
 import type { GroupRequest, PeerApi, RunningPeer } from './peer-control.ts';
 import { peerPaths, ensurePeerFolder, openOwnKeys } from './peer-home.ts';
 
@@ -65,8 +66,15 @@ export async function openPeerApi(
   // is skipped.
   const isChecked = existsSync(`${paths.store}-wal`);
   const store = await openPeerStore({ path: paths.store, clock: systemClock, isChecked });
-  const api = createPeerApi({ store, own, clock: systemClock, home, paths });
-  if (existsSync(paths.nextKey)) await api.rotateKey();
+  const parts = { store, own, clock: systemClock, home, paths };
+  const api = createPeerApi(parts);
+  try {
+    await importGroupFiles(groupPartsOf(parts));
+    if (existsSync(paths.nextKey)) await api.rotateKey();
+  } catch (error) {
+    await store.close();
+    throw error;
+  }
   return { api, close: () => store.close() };
 }
 

@@ -5,7 +5,7 @@ import type { FeedItem, PeerRecord, PeerStore } from '../../../actors/gossip/por
 import { peerError } from '../errors.ts';
 import { readingKeys } from '../groups/log.ts';
 import type { UserDataStore } from '../store/user-data.ts';
-import { nameOf, readGroup } from './groups.ts';
+import { nameOf, noGroupKey } from './groups.ts';
 import type { MessageQuery } from './peer-control.ts';
 import { keysFor, textLine, decodeText, type RowParts } from './rows.ts';
 
@@ -121,13 +121,12 @@ export const isSearch = ({ search, from, kind, group }: MessageQuery): boolean =
 const folded = (text: string): string => text.normalize('NFKC').toLowerCase();
 
 async function filterOf(parts: RowParts, { search = '', from, group }: MessageQuery) {
-  const { store, own, paths } = parts;
+  const { store, own } = parts;
   const words = folded(search).split(/\s+/).filter(Boolean);
   const authors = from === undefined ? undefined : await idsOf(parts, from);
   const all = await readingKeys(parts);
   const groups = all.filter(({ name }) => group === undefined || name === nameOf(group));
-  if (group !== undefined && groups.every(({ error }) => error !== null))
-    groups.push(readGroup(paths.groups, group));
+  if (group !== undefined && groups.length === 0) throw noGroupKey(nameOf(group));
   return async (items: readonly FeedItem[]): Promise<readonly FeedItem[]> => {
     const fitting = items.filter(
       ({ envelope: { header } }) => authors?.includes(header.sender_id) ?? true,

@@ -93,7 +93,7 @@ export async function placeKeyChange(parts: Parts, rotatedAtMs: number): Promise
 
 export const gapProtocol = (parts: Parts): GapProtocol => ({
   confirm: (ports, received) => confirm(parts, ports, received),
-  report: (ports, { isDrained }) => report(parts, ports, isDrained),
+  report: (ports) => report(parts, ports),
   answer: async (ports, gap) => {
     const { store, clock } = parts;
     const sign = await fillSigner(parts, gap.peer_id, await store.mark('rotated'));
@@ -119,11 +119,11 @@ async function confirm(
   }
 }
 
-async function report(parts: Parts, ports: GossipPorts, isDrained: boolean): Promise<void> {
+async function report(parts: Parts, ports: GossipPorts): Promise<void> {
   const { store, own, clock } = parts;
   const nowMs = clock.now();
   const hasGaps = (await store.gaps(nowMs)).length > 0;
-  if (hasGaps) await store.releaseHeld(nowMs, isDrained);
+  if (hasGaps) await store.releaseHeld(nowMs);
   await confirm(parts, ports, []);
   if (!hasGaps) return;
 

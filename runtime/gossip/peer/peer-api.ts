@@ -9,7 +9,13 @@ import { isAcceptableKey } from '../../system/ed25519.ts';
 import { pastedHex } from '../../system/saved-text.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
-import { changeGroup, groupViews, replaceMember, writeToGroup } from '../groups/commands.ts';
+import {
+  changeGroup,
+  groupInfo,
+  replaceMember,
+  writeToGroup,
+  type GroupTarget,
+} from '../groups/commands.ts';
 import type { GroupParts } from '../groups/draft.ts';
 import { greet, sayToGroups } from '../groups/protocol.ts';
 import { memberId } from '../groups/wire.ts';
@@ -22,7 +28,7 @@ import type { GroupStore } from '../store/group-store.ts';
 import type { OwnMessage, UserDataStore } from '../store/user-data.ts';
 import { MESSAGES_MAX, findAuthor, findMessage, findMessages, findPeer } from './find.ts';
 import { fillsAhead, placeKeyChange } from './gaps.ts';
-import { invitationIn, type Group } from './groups.ts';
+import { invitationIn } from './groups.ts';
 import type { PeerApi, PostRequest, SendRequest } from './peer-control.ts';
 import { ensureNextKey, useNextKey, type PeerPaths } from './peer-home.ts';
 import { namesIn, rowsOf, deliveryRow, peerRow } from './rows.ts';
@@ -159,7 +165,7 @@ async function resolveReplyTo(
 async function sealedMessage(
   parts: PeerApiParts,
   request: SendRequest,
-  group?: Group & { readonly key: Uint8Array },
+  group?: GroupTarget,
 ): Promise<OwnMessage> {
   const { store, own } = parts;
   const text = bytesOf(request.text, BODY_BYTES_MAX - SEALED_OVERHEAD_BYTES);
@@ -219,7 +225,7 @@ async function infoOf(parts: PeerApiParts): Promise<PeerInfo> {
     home,
     pid: pid ?? null,
     relays: relays?.() ?? [],
-    groups: await groupViews(groupPartsOf(parts)),
+    ...(await groupInfo(groupPartsOf(parts))),
     unread: await store.countUnread(
       own.keys.map(({ id }) => id),
       MESSAGES_MAX,
@@ -294,7 +300,7 @@ async function changeOwnKey(parts: PeerApiParts): Promise<void> {
   const former = { peerId: own.peerId, publicKey: own.publicKey };
   const { publicKey, secretKey } = await ensureNextKey(paths);
   await sayToGroups(groupPartsOf(parts), [Buffer.from(publicKey).toString('hex')]);
-  // Earlier releases distrust the messages that the key change overtakes.
+  // A message that the key change overtakes has to wait until the new key vouches for it.
   await store.resend();
 
   own.renew(secretKey);

@@ -38,7 +38,7 @@ export interface PeerPaths {
   readonly socket: string;
   /** The web feed's port and sessions, 0600. */
   readonly pages: string;
-  /** The directory of group keys, named NAME.key. */
+  /** The group files of store version 5 and earlier, until they are imported. */
   readonly groups: string;
   /** The directory of open invitations, created with the first one. */
   readonly invited: string;

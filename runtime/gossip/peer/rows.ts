@@ -15,7 +15,7 @@ import { openDirect, openGroup } from '../sealed.ts';
 import { newKeyIn, type OwnKeys } from '../signer.ts';
 import type { GroupStore } from '../store/group-store.ts';
 import type { UserDataStore } from '../store/user-data.ts';
-import { excludedBy, invitationIn, type Group } from './groups.ts';
+import { excludedBy, invitationIn, type GroupKeys } from './groups.ts';
 import { isAcceptance } from './invitations.ts';
 import type { PeerControl } from './peer-control.ts';
 import type { PeerPaths } from './peer-home.ts';
@@ -23,7 +23,7 @@ import type { PeerPaths } from './peer-home.ts';
 /** The keys available for decrypting messages. */
 export interface DecryptionKeys {
   readonly own: Pick<OwnKeys, 'peerId' | 'isOwn' | 'secretKeyOf'>;
-  readonly groups: readonly Group[];
+  readonly groups: readonly GroupKeys[];
 }
 
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -45,7 +45,7 @@ const QUOTED_CHARS = 80;
 
 /** Builds message views, reading names, keys and replied-to messages once per batch. */
 export async function rowsOf(
-  { store, own, paths }: RowParts,
+  { store, own }: RowParts,
   items: readonly FeedItem[],
 ): Promise<MessageView[]> {
   if (items.length === 0) return [];
@@ -53,7 +53,7 @@ export async function rowsOf(
   const quotedItems = await quotedBy(store, items);
   const all = [...items, ...quotedItems];
   const hasGroups = all.some(({ envelope }) => envelope.header.kind === 'group');
-  const decryptionKeys = { own, groups: hasGroups ? await readingKeys({ store, paths }) : [] };
+  const decryptionKeys = { own, groups: hasGroups ? await readingKeys({ store }) : [] };
   const keys = await keysFor(store, all);
 
   const names = await namesIn(store);
@@ -209,7 +209,7 @@ function clearBody(
   return { body: openDirect(body, { secretKey, otherKey: Buffer.from(keys[other] ?? '', 'hex') }) };
 }
 
-export function openWithAny(body: Uint8Array, groups: readonly Group[]): Opened {
+export function openWithAny(body: Uint8Array, groups: readonly GroupKeys[]): Opened {
   for (const { name, keys } of groups)
     for (const key of keys)
       try {

@@ -18,6 +18,7 @@ import { serveSocket, type SocketServer } from '../../system/socket/socket-serve
 import { createEnvelopeVerifier } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
 import { gossipTree } from '../gossip-tree.ts';
+import { importGroupFiles } from '../groups/import-files.ts';
 import { followGroups, groupProtocol } from '../groups/protocol.ts';
 import { metaCodec } from '../meta-codec.ts';
 import { createReconciler } from '../reconcile/reconciler.ts';
@@ -126,6 +127,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
     const store = (opened = await openPeerStore({ path: paths.store, clock, isTimeKnown }));
     const parts = { paths, store, own, relays, clock };
     const groupParts = groupPartsOf({ paths, store, own, clock, home });
+    await importGroupFiles(groupParts);
     const { host } = options;
     const counters = new GossipCounters();
     const peerHost = host === undefined ? ownHost(paths, options) : hostIn(host);

@@ -48,8 +48,8 @@ export interface GapStore {
   placeKeyChange(nowMs: number): Promise<ReadonlyMap<string, Pick<Fill, 'vouched' | 'voids'>>>;
   /** Lists the streams in which messages are held. `peer_id` is the own ID that `author` wrote to. */
   gaps(nowMs: number): Promise<readonly (Gap & { readonly author: string })[]>;
-  /** Releases the held messages whose wait is over. `isDrained` says that the inbox is empty. */
-  releaseHeld(nowMs: number, isDrained: boolean): Promise<void>;
+  /** Releases the held messages whose wait is over. */
+  releaseHeld(nowMs: number): Promise<void>;
   /** Repeats as many of the gap's unconfirmed messages as fit, and declares the numbers between them void. */
   fillFor(gap: Gap, nowMs: number): Promise<Fill>;
   /** Call it after storing the fill's envelopes. Idempotent. */
@@ -85,10 +85,7 @@ const UNCONFIRMED =
   'SELECT row, text, stored_at, 1 AS verified FROM unconfirmed CROSS JOIN messages USING (row) ' +
   'CROSS JOIN envelopes USING (row) ORDER BY row LIMIT +?';
 
-export const gapStoreOf = (
-  db: GroupDatabase,
-  release: (nowMs: number, isDrained?: boolean) => void,
-): GapStore => ({
+export const gapStoreOf = (db: GroupDatabase, release: (nowMs: number) => void): GapStore => ({
   placeFor: async (reader) =>
     db.read(() => ({
       stream: ownStream(db),
@@ -96,7 +93,7 @@ export const gapStoreOf = (
     })),
   placeKeyChange: (nowMs) => db.write(() => placeKeyChange(db, nowMs)),
   gaps: async (nowMs) => db.read(() => db.all(GAPS).map((row) => gapIn(db, row, nowMs))),
-  releaseHeld: (nowMs, isDrained) => db.write(() => release(nowMs, isDrained)),
+  releaseHeld: (nowMs) => db.write(() => release(nowMs)),
   fillFor: async (gap, nowMs) => db.read(() => fillFor(db, gap, nowMs)),
   applyFill: (fill, changes, nowMs) =>
     db.write(() => {

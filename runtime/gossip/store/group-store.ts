@@ -1,13 +1,16 @@
 /** The signed updates of groups, and the group messages that wait until their author is a member. */
 import { canonicalEnvelope, expiresAt, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { SENDER_MEMORY_MS } from '../../../machines/gossip/limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import type { SignedUpdate } from '../groups/wire.ts';
-import { envelopeOf, octets, prefixOf, textIn } from './rows.ts';
+import { counter, envelopeOf, hexIn, octets, prefixOf, setCounter, textIn } from './rows.ts';
 import type { OwnMessage } from './user-data.ts';
 
 /** Group messages that may wait, per author and in total. Further ones get no receipt either. */
 const WITHHELD_PER_AUTHOR_MAX = 256;
 const WITHHELD_MAX = 1024;
+/** Anyone can send a text, so only this many of the latest senders are kept. */
+const OUTDATED_PEERS_MAX = 256;
 
 /** What a peer knows of one group. Several groups can have the same name, but only one is joined. */
 export interface GroupLog {
@@ -17,12 +20,10 @@ export interface GroupLog {
   readonly status: 'invited' | 'joined' | 'left';
   /** No contact has sent this group's updates. */
   readonly isFromStranger: boolean;
-  /** False from a commit until the group's files match it. */
-  readonly isWritten: boolean;
   readonly greetedAtMs: number;
   /** Group keys in hex, oldest first. */
   readonly secrets: readonly string[];
-  /** The heads that each upgraded member reported last, by public key. */
+  /** The heads that each member reported last, by public key. */
   readonly heads: Readonly<Record<string, readonly string[]>>;
   /** This peer's heads in its last message to each member that has not written since. */
   readonly sent?: GroupLog['heads'];
@@ -44,7 +45,7 @@ interface GroupCommit {
   readonly log?: GroupLog | undefined;
   /** Mail that does not fit into the outbox is left to the next greeting. */
   readonly mail?: readonly GroupMail[];
-  /** The direct messages for members on earlier releases. */
+  /** The `group/1` texts. */
   readonly texts?: readonly OwnMessage[];
   /** Verified group messages that leave the feed, or never enter it. */
   readonly withheld?: readonly Envelope[];
@@ -59,6 +60,12 @@ export interface GroupStore {
   /** One transaction. Resolves to each text's ID or error, because a full outbox must not prevent an exclusion. */
   commitGroup(commit: GroupCommit): Promise<PromiseSettledResult<string>[]>;
   withheldMessages(): Promise<readonly Envelope[]>;
+  /** Saves the logs and sets the mark `imported`, in one transaction. */
+  importGroups(logs: readonly GroupLog[]): Promise<void>;
+  /** The current IDs of the peers whose texts were ignored, unless they are muted or blocked. */
+  outdatedPeers(): Promise<readonly string[]>;
+  addOutdatedPeer(peerId: string, nowMs: number): Promise<void>;
+  removeOutdatedPeer(peerId: string): Promise<void>;
 }
 
 /** Both run inside a write. */
@@ -102,6 +109,24 @@ export function groupStoreOf(db: GroupDatabase, { enqueue, publish }: Outbox): G
           .all('SELECT text FROM group_withheld ORDER BY rowid')
           .map((row) => envelopeOf(row['text'])),
       ),
+    importGroups: (imported) =>
+      db.write(() => {
+        logs();
+        for (const log of imported) save(log);
+        setCounter(db, 'imported_row', counter(db, 'row') + 1);
+      }),
+
+    outdatedPeers: async () => db.read(() => db.all(OUTDATED).map((row) => hexIn(row, 'id'))),
+    addOutdatedPeer: (peerId, nowMs) =>
+      db.write(() => {
+        db.run(
+          'REPLACE INTO outdated_peers VALUES (?, ?)',
+          octets(peerId),
+          nowMs + SENDER_MEMORY_MS,
+        );
+        db.run(TRIM_OUTDATED);
+      }),
+    removeOutdatedPeer: (peerId) => db.write(() => void db.run(REMOVE_OUTDATED, octets(peerId))),
   };
 }
 
@@ -110,6 +135,15 @@ const WITHHOLD =
   'INSERT OR IGNORE INTO group_withheld SELECT ?1, ?2, ?3, ?4 FROM ' +
   '(SELECT count(*) AS n, total(sender = ?2) AS own FROM group_withheld) ' +
   `WHERE n < ${WITHHELD_MAX} AND own < ${WITHHELD_PER_AUTHOR_MAX}`;
+const OUTDATED =
+  'SELECT DISTINCT coalesce(successor, peer_id) AS id FROM outdated_peers ' +
+  'LEFT JOIN successors USING (peer_id) WHERE id NOT IN (SELECT peer_id FROM rules) ORDER BY id';
+const TRIM_OUTDATED =
+  'DELETE FROM outdated_peers WHERE rowid NOT IN ' +
+  `(SELECT rowid FROM outdated_peers ORDER BY rowid DESC LIMIT ${OUTDATED_PEERS_MAX})`;
+const REMOVE_OUTDATED =
+  'DELETE FROM outdated_peers WHERE peer_id IN ' +
+  '(SELECT ?1 UNION SELECT peer_id FROM successors WHERE successor = ?1)';
 
 function readLogs(db: GroupDatabase): Map<string, GroupLog> {
   const logs = new Map<string, GroupLog>();

@@ -24,6 +24,7 @@ const OTHERS = [
   'voids',
   'vouched',
   'group_withheld',
+  'outdated_peers',
 ] as const;
 const BY_ID = ['ended', 'seen'] as const;
 

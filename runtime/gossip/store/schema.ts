@@ -30,6 +30,7 @@ export const RULES = ['muted', 'blocked'] as const;
  *   messages written with an unconfirmed clock.
  * - 5: direct and group messages keep their text in `outbox` until the receipt arrives
  *   (`arrived_at`). `rules.contact` is a blocked contact's name, or empty if it had none.
+ * - 6: groups are stored only in `group_logs` and `group_updates`. Adds `outdated_peers`.
  */
 const VERSION_1 = `
   CREATE TABLE messages (
@@ -174,7 +175,7 @@ const VERSION_5 = `
 `;
 
 /**
- * Additions to version 5 that earlier releases ignore, so that they can still open the file.
+ * Additions that a store of version 5 may have, so they are found by table name. This set is from 0.4.0.
  * - `held` and `streams` order received direct messages, and `outbox.sequence` numbers sent ones.
  * - `messages.missed` counts the direct messages just before this one that never arrived.
  * - `requests` has the IDs that callers gave to `post` and `send`.
@@ -194,7 +195,7 @@ export const ADDITIONS = `
 `;
 
 /**
- * Further additions, which 0.4.0 ignores.
+ * The additions from 0.5.0.
  * - `voids` has the sequence numbers that nothing waits for from the time `at`.
  * - `vouched` has the messages that are known to come before their author's key change.
  * - `unconfirmed` has the numbered messages that entered the feed and still need a receipt.
@@ -212,15 +213,17 @@ export const GAP_ADDITIONS = `
 `;
 
 /**
- * Further additions, which 0.5.0 ignores.
+ * A store of 0.6.0 has the `group_` tables already. `groups/import-files.ts` completes this step.
  * - `group_logs` has each `GroupLog` as JSON, and `group_updates` its signed updates in order.
  * - `group_withheld` has the group messages whose authors are not members.
+ * - `outdated_peers` has the senders of the `group/1` texts that were ignored.
  */
-export const GROUP_ADDITIONS = `
-  CREATE TABLE group_logs (id TEXT PRIMARY KEY, text TEXT NOT NULL) STRICT;
-  CREATE TABLE group_updates (log TEXT NOT NULL, text TEXT NOT NULL) STRICT;
-  CREATE INDEX group_updates_log ON group_updates (log);
-  CREATE TABLE group_withheld (id TEXT PRIMARY KEY, sender TEXT, expires_at INTEGER, text TEXT) STRICT;
+const VERSION_6 = `
+  CREATE TABLE IF NOT EXISTS group_logs (id TEXT PRIMARY KEY, text TEXT NOT NULL) STRICT;
+  CREATE TABLE IF NOT EXISTS group_updates (log TEXT NOT NULL, text TEXT NOT NULL) STRICT;
+  CREATE INDEX IF NOT EXISTS group_updates_log ON group_updates (log);
+  CREATE TABLE IF NOT EXISTS group_withheld (id TEXT PRIMARY KEY, sender TEXT, expires_at INTEGER, text TEXT) STRICT;
+  CREATE TABLE outdated_peers (peer_id BLOB UNIQUE, expires_at INTEGER NOT NULL) STRICT;
 `;
 
 /**
@@ -230,4 +233,4 @@ export const GROUP_ADDITIONS = `
  */
 export const ORIGIN = { unnumbered: 0, proven: 1, doubtful: 2, vouched: 3 } as const;
 
-export const MIGRATIONS = [VERSION_1, VERSION_2, VERSION_3, VERSION_4, VERSION_5];
+export const MIGRATIONS = [VERSION_1, VERSION_2, VERSION_3, VERSION_4, VERSION_5, VERSION_6];

@@ -33,9 +33,9 @@ type Rule = (typeof RULES)[number];
 
 /**
  * A named position in the feed, or a time: `rotated` is this peer's last key change, and `restored` is
- * a restore that it has yet to catch up after.
+ * a restore that it has yet to catch up after. `imported` is the first row after the import of the group files.
  */
-type Mark = 'read' | 'groups' | 'updates' | 'rotated' | 'restored';
+type Mark = 'read' | 'groups' | 'updates' | 'imported' | 'rotated' | 'restored';
 
 export interface OwnMessage {
   /** Runs inside the transaction. */

@@ -20,14 +20,14 @@ function checkRange(mode: string, first: number, count: number): void {
     });
 }
 
-describe('upgraded members break no rule', () => {
+describe('members break no rule', () => {
   checkRange('current', 800_000, repetitions(10, 2_000));
 });
 
-describe('upgraded members break no rule in everyday situations', () => {
+describe('members break no rule in everyday situations', () => {
   checkRange('current', 1_000_000, repetitions(4, 12));
 });
 
-describe('a mixed group is no worse off than one of 0.5.0', needs('an earlier release'), () => {
+describe('a group with members on 0.6.0 breaks no rule', needs('an earlier release'), () => {
   checkRange('mixed', 61, repetitions(4, 12));
 });

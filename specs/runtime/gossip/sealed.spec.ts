@@ -1,5 +1,5 @@
 /** @module-tag slow */
-import { chmodSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import nacl from 'tweetnacl';
 import { describe, expect, it, vi } from 'vitest';
@@ -7,13 +7,11 @@ import {
   SEALED_OVERHEAD_BYTES,
   openDirect,
   openGroup,
-  readGroupKeys,
   sealDirect,
   sealGroup,
   sharedKeyOf,
   toCurve25519,
 } from '../../../runtime/gossip/sealed.ts';
-import { scratch } from '../../support/scratch.ts';
 import { VECTORS, needs } from '../../support/needs.ts';
 
 const vectors = (name: string): Uint8Array[][] =>
@@ -96,33 +94,6 @@ describe('sealGroup', () => {
   it('cannot be opened as a direct message', () => {
     const atBob = { secretKey: bob.secretKey, otherKey: alice.publicKey };
     expect(() => openDirect(sealGroup(text, key), atBob)).toThrow(refusal('MESH_ERR_SEALED_OPEN'));
-  });
-});
-
-describe('readGroupKeys', () => {
-  it('reads 64 hex digits from a private file', () => {
-    using folder = scratch();
-    const path = folder.file('group.key');
-    writeFileSync(path, `${'0f'.repeat(32)}\n`, { mode: 0o600 });
-    expect(readGroupKeys(path).map(hex)).toEqual(['0f'.repeat(32)]);
-  });
-
-  it('rejects a file that is missing, malformed or readable by other users', () => {
-    using folder = scratch();
-    const path = folder.file('group.key');
-    const refused = (at = path): void => {
-      expect(() => readGroupKeys(at)).toThrow(refusal('MESH_ERR_SEALED_GROUP_KEY'));
-    };
-    refused();
-    writeFileSync(path, 'FF'.repeat(32), { mode: 0o600 });
-    refused();
-    writeFileSync(path, '0f'.repeat(100));
-    refused();
-    writeFileSync(path, '0f'.repeat(32));
-    chmodSync(path, 0o640);
-    refused();
-    mkdirSync(folder.file('folder'));
-    refused(folder.file('folder'));
   });
 });
 

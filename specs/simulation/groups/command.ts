@@ -4,12 +4,8 @@ import { Play } from './play.ts';
 import { openReleases, type Releases } from './releases.ts';
 import { World } from './world.ts';
 
-/** `previous` runs the histories of `current` on 0.5.0, to show that the rules can fail. */
-const MODES = ['current', 'mixed', 'previous'] as const;
+const MODES = ['current', 'mixed'] as const;
 type Mode = (typeof MODES)[number];
-
-/** The releases send different mail, so one seed gives them different delays. Some faults of 0.5.0 need a rare order. */
-const ORDERS = 20;
 
 const print = (text: string) => process.stdout.write(`${text}\n`);
 
@@ -19,42 +15,24 @@ export interface History {
   readonly releases?: Record<string, Release>;
 }
 
-/** Plays a history in which `newest` stands for this checkout. */
-export async function play(code: Releases, history: History, newest: Release = 'current') {
-  const { seed = 1, steps, releases = {} } = history;
-  const installed = NAMES.map((name) => [name, releases[name] ?? 'current']).map(
-    ([name, release]) => [name, release === 'current' ? newest : release],
-  );
+/** A peer without a release runs this checkout. */
+export async function play(code: Releases, { seed = 1, steps, releases = {} }: History) {
+  const installed = NAMES.map((name) => [name, releases[name] ?? 'current']);
   await using world = new World(seed, code, Object.fromEntries(installed));
-  const earlier = NAMES.filter((name) => (releases[name] ?? 'current') !== 'current');
-  const game = new Play(world, newest, earlier);
+  const game = new Play(world);
   await game.run(steps);
   return { faults: world.faults, done: game.done };
 }
 
-/** A mixed group may break a rule only in a history in which it does so without this checkout, too. */
-async function judge(code: Releases, history: History, mode: Mode) {
-  const result = await play(code, history, mode === 'previous' ? '0.5.0' : 'current');
-  const isExcusable = result.faults.every(([rule]) => rule !== 'error' && rule !== 'endless');
-  if (mode !== 'mixed' || result.faults.length === 0 || !isExcusable) return result;
-
-  for (let order = 0; order < ORDERS; order++) {
-    const seed = (history.seed ?? 1) + order;
-    const earlier = await play(code, { ...history, seed, steps: result.done }, '0.5.0');
-    if (earlier.faults.length > 0) return { ...result, faults: [], isInherited: true };
-  }
-  return result;
-}
-
 export const checkSeed = (code: Releases, seed: number, mode: Mode) =>
-  judge(code, { seed, ...historyOf(seed, mode === 'mixed') }, mode);
+  play(code, { seed, ...historyOf(seed, mode === 'mixed') });
 
 /** Removes steps for as long as the same rule breaks. */
 async function shrink(code: Releases, seed: number, mode: Mode, found) {
   const { releases } = historyOf(seed, mode === 'mixed');
   let result = found;
   for (let at = result.done.length - 1; at >= 0; at = Math.min(at, result.done.length) - 1) {
-    const next = await judge(code, { seed, releases, steps: result.done.toSpliced(at, 1) }, mode);
+    const next = await play(code, { seed, releases, steps: result.done.toSpliced(at, 1) });
     if (next.faults[0]?.[0] === found.faults[0][0]) result = next;
   }
   return result;
@@ -74,7 +52,6 @@ export async function runGroupSeeds({ firstSeed, seeds, seconds, modes: list, is
       const seed = firstSeed + runs;
       const result = await checkSeed(code, seed, mode);
       reached.push(...new Set(result.done.map(([verb]) => verb)));
-      if (result.isInherited) reached.push('a fault of 0.5.0');
       if (result.faults.length === 0) continue;
 
       broken++;

@@ -1,5 +1,5 @@
 /**
- * Pinned histories. `specs/deep/gossip/groups.spec.ts` has more, also with earlier releases.
+ * Pinned histories. `specs/deep/gossip/groups.spec.ts` has more.
  * @module-tag slow
  */
 import { expect, it } from 'vitest';

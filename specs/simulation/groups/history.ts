@@ -5,7 +5,7 @@ export const NAMES = ['ann', 'bob', 'cy', 'di', 'ed'];
 export const FOUNDERS = NAMES.slice(0, 3);
 
 export type Step = readonly [verb: string, peer?: string, other?: string];
-export type Release = '0.4.0' | '0.5.0' | 'current';
+export type Release = 'previous' | 'current';
 
 const ADDITIONS = {
   invite: 5,
@@ -29,7 +29,7 @@ const KINDS = {
 };
 const STEPS = 24;
 
-/** Rarer steps, which `README.md` explains. Earlier releases do not recover from several of them. */
+/** Rarer steps, which `README.md` explains. */
 const INCIDENTS = {
   commands: [
     'reinvite',
@@ -74,8 +74,7 @@ export function historyOf(seed: number, isMixed: boolean) {
   const pick = <Item>(items: readonly Item[]) =>
     items[Math.floor(random.fraction() * items.length)];
   const isOnline = kindOf(seed) === 'online';
-  // Earlier releases never repair lost mail.
-  const weights = { ...KINDS[kindOf(seed)], ...(isMixed && { upgrade: 2, lose: 0 }) };
+  const weights = { ...KINDS[kindOf(seed)], ...(isMixed && { upgrade: 2 }) };
   const verbs = Object.entries(weights).flatMap(([verb, count]) => Array(count).fill(verb));
 
   const invited = [...FOUNDERS];
@@ -99,7 +98,7 @@ export function historyOf(seed: number, isMixed: boolean) {
     ...Array.from({ length: INCIDENTS_PER_HISTORY }, () => incidents),
     ...Array.from({ length: situations }, () => SITUATIONS),
   ];
-  for (const table of isMixed ? [] : tables) {
+  for (const table of tables) {
     const [verb, name] = [pick(table), pick(invited)];
     const step: Step = [verb, name, pick(NAMES.filter((one) => one !== name))];
     if (isOnline)
@@ -107,9 +106,7 @@ export function historyOf(seed: number, isMixed: boolean) {
     else steps.splice(pick([...steps.keys()]), 0, step);
   }
 
-  const choices: Release[] = isMixed
-    ? ['0.4.0', '0.5.0', '0.5.0', 'current', 'current']
-    : ['current'];
+  const choices: Release[] = isMixed ? ['previous', 'previous', 'current'] : ['current'];
   return { steps, releases: Object.fromEntries(NAMES.map((name) => [name, pick(choices)])) };
 }
 

@@ -1,5 +1,5 @@
 /** Plays a history, and checks the rules in `README.md`. */
-import { FOUNDERS, NAMES, type Release, type Step } from './history.ts';
+import { FOUNDERS, NAMES, type Step } from './history.ts';
 import { Knowledge, type Command } from './knowledge.ts';
 import type { World } from './world.ts';
 
@@ -8,7 +8,7 @@ const WEEK_MS = 8 * 24 * 3_600_000;
 
 const HOLIDAY_PAUSES = 3;
 
-/** More keys than a key file keeps. */
+/** More keys than a message repeats. */
 const BURST_KEYS = 17;
 
 interface Message {
@@ -32,24 +32,15 @@ export class Play {
   /** The steps that took effect. */
   readonly done: Step[] = [];
   readonly #world: World;
-  /** The release that an upgrade installs. */
-  readonly #newest: Release;
-  /** The peers that await an upgrade. Where 0.5.0 stands for this checkout, they restart at the same steps. */
-  readonly #earlier: Set<string>;
   readonly #facts = new Knowledge();
   readonly #messages: Message[] = [];
   readonly #backups: Record<string, Set<Command>> = {};
   /** The peers that have joined, and have neither left nor been restored since. */
   readonly #joined = new Set(['ann']);
-  /** Earlier releases do not tell a removed member. */
-  #isAlwaysCurrent: boolean;
   #isMailLost = false;
 
-  constructor(world: World, newest: Release, earlier: readonly string[]) {
+  constructor(world: World) {
     this.#world = world;
-    this.#earlier = new Set(earlier);
-    this.#newest = newest;
-    this.#isAlwaysCurrent = NAMES.every((name) => world.releases[name] === 'current');
   }
 
   async run(steps: readonly Step[]): Promise<void> {
@@ -124,7 +115,6 @@ export class Play {
       device: () => this.#replaceDevice(name),
       namesake: () => this.#namesake(name),
       recreate: () => this.#recreate(name, other),
-      rollback: () => this.#rollBack(name),
     };
     return (
       (await (actions[verb]?.() ?? (verb in actions || this.#command(verb, name, other)))) !== false
@@ -136,7 +126,7 @@ export class Play {
   }
 
   #isUpgraded(): boolean {
-    return this.#earlier.size === 0;
+    return NAMES.every((name) => this.#world.releases[name] === 'current');
   }
 
   async #command(
@@ -169,8 +159,7 @@ export class Play {
 
     const exclusions = (name: string) =>
       [...this.#facts.of[name]].filter(({ verb }) => verb === 'exclude');
-    // 0.4.0 shows whatever it can decrypt.
-    const readers = NAMES.filter((name) => name !== by && this.#world.releases[name] !== '0.4.0');
+    const readers = NAMES.filter((name) => name !== by);
     const rejectedBy = readers.flatMap((name) =>
       exclusions(name).flatMap((one) => (one.who === by ? [[name, one] as const] : [])),
     );
@@ -189,7 +178,6 @@ export class Play {
   }
 
   async #restore(name: string): Promise<boolean> {
-    if (this.#world.releases[name] === '0.4.0') return false;
     for (const one of NAMES) this.#facts.noteList(one, this.#world.members(one) ?? []);
     await this.#world.stop(name);
     await this.#world.restore(name);
@@ -311,17 +299,8 @@ export class Play {
   }
 
   async #upgrade(name: string): Promise<boolean> {
-    return this.#earlier.delete(name) && this.#install(name, this.#newest);
-  }
-
-  #rollBack(name: string): Promise<boolean> {
-    this.#earlier.add(name);
-    return this.#install(name, '0.5.0');
-  }
-
-  async #install(name: string, release: Release): Promise<boolean> {
-    this.#isAlwaysCurrent &&= release === 'current';
-    await this.#world.upgrade(name, release);
+    if (this.#world.releases[name] === 'current') return false;
+    await this.#world.upgrade(name);
     this.#backups[name] = new Set(this.#facts.of[name]);
     return true;
   }
@@ -369,9 +348,6 @@ export class Play {
     for (const name of NAMES) await this.#world.start(name);
     await this.#settle();
     for (const name of NAMES) await this.#join(name);
-    // Earlier releases notice their differences only through messages.
-    if (isThorough && (!this.#isUpgraded() || this.#newest !== 'current'))
-      for (const name of NAMES) await this.#say(name);
     if (isThorough) await this.#settle();
     if (isThorough) for (const name of NAMES) await this.#join(name);
 
@@ -408,9 +384,8 @@ export class Play {
           'lists',
           `${name} lists [${lists[name] ?? ''}], and ${certain[0]} [${lists[certain[0]]}]`,
         );
-    if (this.#isAlwaysCurrent) await this.#checkNotices(lists, certain, members);
+    await this.#checkNotices(lists, certain, members);
 
-    await world.noteKeysInTexts();
     const texts = new Map<string, string | false>();
     for (const name of NAMES) texts.set(name, await this.#say(name));
     await this.#settle();
@@ -423,7 +398,7 @@ export class Play {
       for (const by of members)
         if (!shown.includes(texts.get(by))) this.#fail('unread', `${name} cannot read ${by}`);
     }
-    if (this.#isAlwaysCurrent) await this.#checkEarlierMessages(certain);
+    await this.#checkEarlierMessages(certain);
     return { certain, members };
   }
 
@@ -469,11 +444,6 @@ export class Play {
 
     const before = String(world.members(member));
     const stranger = NAMES.findLast((name) => name !== outsider && isOut(name));
-    // Earlier releases leave peers behind that still list a member. An invitation reunites them with the group.
-    const side = (stranger && !this.#isAlwaysCurrent && world.members(stranger)) || [];
-    const isBehind = (name: string) =>
-      side.some((one) => members.has(one)) && this.#facts.about(name, 'exclude').length === 0;
-    const reunited = side.filter(isBehind);
     await world.stop(outsider);
     if (!world.members(outsider)) await this.#restore(outsider);
     await this.#command('rotate', outsider);
@@ -520,7 +490,7 @@ export class Play {
     }
     // If the outsider's copy lists no member, the group has split, and the invitee stays on its side.
     if (world.members(stranger)?.some((name) => members.has(name)) === false) return;
-    const expected = String([...new Set([...members, stranger, ...reunited])].toSorted());
+    const expected = String([...members, stranger].toSorted());
     for (const name of members)
       if (String(world.members(name)) !== expected)
         this.#fail('final', `${stranger} carried the updates of ${outsider} to ${name}`);

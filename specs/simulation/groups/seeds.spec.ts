@@ -1,5 +1,5 @@
 /**
- * A few seeds for `npm test`. `specs/deep/gossip/group-seeds.spec.ts` runs more, also with earlier releases.
+ * A few seeds for `npm test`. `specs/deep/gossip/group-seeds.spec.ts` runs more, also with 0.6.0.
  * @module-tag slow
  */
 import { expect, it } from 'vitest';

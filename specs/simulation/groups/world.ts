@@ -1,10 +1,10 @@
-/** Five real peers of any release, on a virtual clock. It tells the rules only what their users can see. */
+/** Five real peers of this checkout or 0.6.0, on a virtual clock. It tells the rules only what their users can see. */
 import { cpSync, existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { INBOX_POLL_MS } from '../../../machines/gossip/session-limits.ts';
+import { ownKeyIn, stateOf } from '../../../runtime/gossip/groups/log.ts';
 import { findAuthor } from '../../../runtime/gossip/peer/find.ts';
-import { groupsIn, invitationIn } from '../../../runtime/gossip/peer/groups.ts';
 import { peerPaths } from '../../../runtime/gossip/peer/peer-home.ts';
 import { decodeText } from '../../../runtime/gossip/peer/rows.ts';
 import { seededRandom } from '../../support/supervised.ts';
@@ -49,6 +49,7 @@ export class World {
   readonly #peers = {};
   readonly #envelopes = new Map<string, unknown>();
   readonly #names = new Map<string, string>();
+  readonly #lists = new Map<string, string[] | undefined>();
   /** Every group key that each peer has ever had. */
   readonly #keys = Object.fromEntries(NAMES.map((name) => [name, new Map<string, Uint8Array>()]));
   /** The IDs of contacts that were removed or renamed. */
@@ -172,7 +173,7 @@ export class World {
     await this.#pass(RECOVERY_MS);
   }
 
-  /** A command is killed after its commit and before it writes the group's files. Then the peer starts. */
+  /** A command is killed right after its commit. Then the peer starts. */
   async tear(name: string, act: () => Promise<boolean>): Promise<void> {
     await this.stop(name);
     // This finishes earlier work, so that the next commit is the command's own.
@@ -181,7 +182,7 @@ export class World {
     const { commitGroup } = store;
     store.commitGroup = async (change) => {
       const published = await commitGroup.call(store, change);
-      if (change.log?.isWritten === false) throw KILLED;
+      if (change.log) throw KILLED;
       return published;
     };
     await act();
@@ -246,13 +247,13 @@ export class World {
     await (await this.#api(name)).setRule({ who: await this.#nameAt(name, other), rule });
   }
 
-  async upgrade(name: string, release: Release): Promise<void> {
+  async upgrade(name: string): Promise<void> {
     const wasOnline = this.online.has(name);
     await this.stop(name);
     await this.#peers[name].close();
-    this.releases[name] = release;
+    this.releases[name] = 'current';
     const peer = await this.#create(name);
-    const { openOwnKeys } = await this.#code.get(release);
+    const { openOwnKeys } = await this.#code.get('current');
     peer.own = await openOwnKeys(this.#home(name), MESH);
     await peer.openStore();
     await this.backUp(name);
@@ -263,6 +264,7 @@ export class World {
     await this.#idle();
     await this.#peers[name].backUp?.(false);
     this.#backedUpIds[name] = new Map(this.#contactIds);
+    // 0.6.0 also keeps its groups in files.
     copy(peerPaths(this.#home(name)).groups, `${this.#home(name)}.backup`);
   }
 
@@ -274,12 +276,12 @@ export class World {
     for (const other of NAMES)
       this.#contactIds.set(`${name} ${other}`, this.#backedUpIds[name].get(`${name} ${other}`));
     copy(`${this.#home(name)}.backup`, peerPaths(this.#home(name)).groups);
+    await this.#noteLists();
   }
 
   /** The sorted names on a peer's list, or undefined if it takes itself for no member. */
   members(name: string): string[] | undefined {
-    const group = groupsIn(peerPaths(this.#home(name)).groups).find((one) => one.name === GROUP);
-    const others = group?.members.map((key) => this.#names.get(key));
+    const others = this.#lists.get(name)?.map((key) => this.#names.get(key));
     return others && [...new Set([name, ...others])].toSorted();
   }
 
@@ -292,18 +294,6 @@ export class World {
   async shown(name: string): Promise<string[]> {
     const messages = await (await this.#api(name)).messages({ kind: 'group', limit: 1000 });
     return messages.map(({ text }) => text);
-  }
-
-  /** An earlier release ignores the key in a text from a peer that it does not list, but its user has that key. */
-  async noteKeysInTexts(): Promise<void> {
-    for (const name of NAMES.filter((one) => this.releases[one] !== 'current')) {
-      const { own, store } = this.#peers[name];
-      for (const { envelope } of await store.sealedAfter('direct', 0, MAIL_MAX)) {
-        const keys = await store.keysOf([envelope.header.sender_id]);
-        const key = invitationIn(decodeText(envelope, keys, { own, groups: [] }).text)?.key;
-        if (key) this.#keys[name].set(key, Buffer.from(key, 'hex'));
-      }
-    }
   }
 
   hasKeyOf(name: string, text: string): boolean {
@@ -341,14 +331,12 @@ export class World {
         });
       }
     } catch (error) {
+      await this.#noteLists();
       if (error === KILLED) return true;
       if (verb !== 'join' || error.code !== 'MESH_ERR_PEER_GROUP')
         this.faults.push(['error', `${name} ${verb}: ${error.stack}`]);
       return false;
     }
-    await this.#idle();
-    // Unlike the real one, the simulated peer of 0.4.0 listens at its new inbox only after a restart.
-    if (verb === 'rekey' && this.releases[name] === '0.4.0') peer.kill();
     await this.#idle();
     await this.#noteKeys();
     return true;
@@ -405,6 +393,7 @@ export class World {
       if (!isBusy) for (const name of this.online) this.#revive(name);
       quiet = isBusy ? 0 : quiet + 1;
     }
+    await this.#noteLists();
   }
 
   async #pass(ms: number, takenMax = Infinity): Promise<void> {
@@ -418,13 +407,21 @@ export class World {
     await this.#noteKeys();
   }
 
+  /** Reads the store, because a call of the API would apply the texts that have arrived. */
+  async #noteLists(): Promise<void> {
+    for (const [name, { own, store }] of Object.entries(this.#peers)) {
+      const logs = await store.groupLogs();
+      const log = logs.find((one) => one.name === GROUP && one.status === 'joined');
+      const isMember = log && ownKeyIn(own, stateOf(log)) !== undefined;
+      this.#lists.set(name, isMember ? [...stateOf(log).members.keys()] : undefined);
+    }
+  }
+
   async #noteKeys(): Promise<void> {
     for (const name of NAMES) {
       const { own, store } = this.#peers[name];
       this.#names.set(own.publicKey, name);
-      const files = groupsIn(peerPaths(this.#home(name)).groups).flatMap(({ keys }) => keys);
-      const secrets = ((await store.groupLogs?.()) ?? []).flatMap((log) => log.secrets);
-      for (const key of [...files.map((one) => Buffer.from(one).toString('hex')), ...secrets])
+      for (const key of (await store.groupLogs()).flatMap((log) => log.secrets))
         this.#keys[name].set(key, Buffer.from(key, 'hex'));
     }
   }

@@ -1,6 +1,8 @@
 import { expect } from 'vitest';
+import { openOwnKeys } from '../../../runtime/gossip/peer/peer-home.ts';
 import { isWritingFiles, OutagePeer } from '../../simulation/outage-peer.ts';
 import { SimNetwork } from '../../simulation/sim-network.ts';
+import { MESH } from '../../simulation/sim-peer.ts';
 import { SimRelay } from '../../simulation/sim-relay.ts';
 import { scratch } from '../scratch.ts';
 import { seededRandom } from '../supervised.ts';
@@ -16,10 +18,8 @@ class LossyRelay extends SimRelay {
   }
 }
 
-/** Real peers on a virtual clock, and a relay that can lose chosen messages. Ann is everyone's only contact. */
-export async function lossyWorld(...moreNames: string[]) {
-  const folder = scratch();
-  const clock = new VirtualClock();
+/** Real peers on a virtual clock, and a relay that can lose chosen messages. */
+function worldOf(folder, clock: VirtualClock, names: readonly string[]) {
   const random = seededRandom(1);
   const relay = new LossyRelay(() => clock.now(), random);
   const violations: string[] = [];
@@ -33,14 +33,8 @@ export async function lossyWorld(...moreNames: string[]) {
     violate: (what) => violations.push(what),
   };
 
-  const peers = ['ann', 'bob', ...moreNames].map((name) => new OutagePeer(world, name));
+  const peers = names.map((name) => new OutagePeer(world, name));
   const [ann, bob] = peers;
-  bob.isRestorable = true;
-  for (const peer of peers) await peer.open().then(() => peer.start());
-  for (const other of peers.slice(1)) {
-    await ann.api.addPeer({ publicKey: other.own.publicKey, name: other.name });
-    await other.api.addPeer({ publicKey: ann.own.publicKey, name: 'ann' });
-  }
 
   /** Lets time pass while only these peers run. */
   const run = async (online: OutagePeer[], ms = 3_000) => {
@@ -52,7 +46,6 @@ export async function lossyWorld(...moreNames: string[]) {
       if (clock.now() >= endMs) return;
     }
   };
-  await run(peers);
 
   return {
     ann,
@@ -69,4 +62,31 @@ export async function lossyWorld(...moreNames: string[]) {
       expect(violations).toEqual([]);
     },
   };
+}
+
+/** New peers that are running. Ann is everyone's only contact. */
+export async function lossyWorld(...moreNames: string[]) {
+  const world = worldOf(scratch(), new VirtualClock(), ['ann', 'bob', ...moreNames]);
+  const { ann, bob, peers } = world;
+  bob.isRestorable = true;
+  for (const peer of peers) await peer.open().then(() => peer.start());
+  for (const other of peers.slice(1)) {
+    await ann.api.addPeer({ publicKey: other.own.publicKey, name: other.name });
+    await other.api.addPeer({ publicKey: ann.own.publicKey, name: 'ann' });
+  }
+  await world.run(peers);
+  return world;
+}
+
+/** The peers whose homes are in the folder. They are stopped. */
+export async function storedWorld(folder, nowMs: number, names: readonly string[]) {
+  const world = worldOf(folder, new VirtualClock(nowMs), names);
+  for (const peer of world.peers) {
+    Object.assign(peer, {
+      isRestorable: true,
+      own: await openOwnKeys(folder.file(peer.name), MESH),
+    });
+    await peer.openStore();
+  }
+  return world;
 }

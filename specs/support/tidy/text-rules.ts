@@ -92,7 +92,6 @@ const OTHER_READS: Readonly<Record<string, Readonly<Record<string, number>>>> = 
     'coordinator/history/minimum-generation.fs.ts': 1,
     'dashboard/feed/feed.ts': 1,
     'deploy/git/push.ts': 1,
-    'gossip/peer/groups.ts': 1,
     'gossip/peer/invitations.ts': 3,
     'library/inspector/follow.ts': 1,
     'library/storage/keyed/admission.ts': 1,

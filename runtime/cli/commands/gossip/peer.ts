@@ -164,6 +164,11 @@ function formatStatus(
       index === 0 ? 'groups' : '',
       formatGroup(group),
     ]),
+    ...(status.outdatedPeers ?? []).map((peer, index): [string, string] => [
+      index === 0 ? 'upgrade' : '',
+      `${peerName(peer.peerId, peer.name)} runs a release before 0.6.0, so its group changes are ignored. ` +
+        'Upgrade that peer to 0.6.0 or later, and repeat its invitations and exclusions.',
+    ]),
     ...formatCounts('did', status.tallies),
     ...formatCounts('refused', status.refusals),
     ...deadLetters.slice(0, REFUSED_SHOWN).map(formatRefused),

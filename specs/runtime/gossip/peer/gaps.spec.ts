@@ -7,7 +7,6 @@ import { FILLS_GAPS, positionBytes, positionOf } from '../../../../runtime/gossi
 import { sealDirect } from '../../../../runtime/gossip/sealed.ts';
 import { OwnKeys } from '../../../../runtime/gossip/signer.ts';
 import type { OutagePeer } from '../../../simulation/outage-peer.ts';
-import { signWithoutFlags } from '../../../support/gossip/envelopes.ts';
 import { lossyWorld } from '../../../support/gossip/lossy-world.ts';
 
 const upTo = (sequence: number) => (envelope) => positionOf(envelope)?.sequence <= sequence;
@@ -57,28 +56,10 @@ describe('a gap between direct messages', { tags: ['slow'] }, () => {
     expect(at.read()).toBe('a0 b0 e2');
   });
 
-  it('is passed after more than a lease if a message of 0.4.0 has presumably expired', async () => {
+  it('stays while its message is missing', async () => {
     await using at = await pair();
-    at.relay.loses = ({ header }) => header.kind === 'meta';
-    signWithoutFlags(at.ann.own);
-    await at.run([at.ann]);
-    for (const [text, ttlSeconds] of [['a'], ['b', 2], ['c'], ['d', 2], ['e']])
-      await at.send(text, ttlSeconds);
-    await at.run([at.ann], 6_000);
-    await at.run([at.bob], 60_000);
-    expect(at.read()).toBe('a0');
-    await at.run([at.bob], 20_000);
-    expect(at.read()).toBe('a0 c1 e1');
-  });
-
-  it.each([
-    ['0.4.0 that outlives the earlier ones', true, 2_000],
-    ['this release', false, 0],
-  ])('stays for a missing message of %s', async (_, isOld, pauseMs) => {
-    await using at = await pair();
-    if (isOld) signWithoutFlags(at.ann.own);
     at.relay.loses = (envelope) => positionOf(envelope)?.sequence === 2;
-    for (const text of 'abc') await at.run([at.ann], pauseMs).then(() => at.send(text));
+    for (const text of 'abc') await at.send(text);
     await at.run([at.ann]);
     await at.run([at.bob], 120_000);
     expect(at.read()).toBe('a0');
@@ -98,7 +79,7 @@ describe('a gap between direct messages', { tags: ['slow'] }, () => {
     expect([at.read(), at.bob.read.length]).toEqual(['b1', 1]);
   });
 
-  it('that 0.4.0 left after a block is declared void, even if it needs several fills', async () => {
+  it('that a store of 0.4.0 has after a block is declared void, even if it needs several fills', async () => {
     await using at = await pair();
     const { ann, bob, run } = at;
     await bob.api.setRule({ who: 'ann', rule: 'blocked' });

@@ -1,8 +1,6 @@
 /** Groups whose members are offline while keys and memberships change. */
-import { cpSync, rmSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { metaCodec } from '../../../../runtime/gossip/meta-codec.ts';
-import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
 import type { OutagePeer } from '../../../simulation/outage-peer.ts';
 import { lossyWorld } from '../../../support/gossip/lossy-world.ts';
 
@@ -28,18 +26,14 @@ async function joined(...moreNames: string[]) {
   return at;
 }
 
-/** Returns a function that restores Bob's store and groups. */
-async function backUpBob({ bob, folder, peers, run }) {
-  const { groups } = peerPaths(folder.file('bob'));
+/** Returns a function that restores Bob's store. */
+async function backUpBob({ bob, peers, run }) {
   await run(peers);
   await bob.backUp(true);
-  cpSync(groups, folder.file('backup'), { recursive: true });
   await run(peers);
 
   return async (ms = 12_000) => {
     await bob.restore(true);
-    rmSync(groups, { recursive: true });
-    cpSync(folder.file('backup'), groups, { recursive: true });
     await run(peers, ms);
   };
 }

@@ -159,11 +159,14 @@ describe('an exclusion', { tags: ['slow'] }, () => {
     expect([await memberCount(bob), await memberCount(cy)]).toEqual([1, 0]);
   });
 
-  it("applies despite a full outbox and an earlier release's request, and the command fails", async () => {
+  it("applies despite a full outbox and a member's request, and the command fails", async () => {
     await using at = await lossyWorld('cy');
     const [ann, bob] = await withBacklog(at, OUTBOX_MAX);
     const members = [bob.own.publicKey, bob.own.publicKey];
-    await bob.api.send({ to: 'ann', text: invitationText({ name: 'ops', key: null, members }) });
+    await bob.api.send({
+      to: 'ann',
+      text: `${invitationText({ name: 'ops', key: null, members })}\n`,
+    });
     await at.run(at.peers);
 
     await expect(ann.api.group(EXCLUSION)).rejects.toMatchObject({

@@ -1,9 +1,9 @@
 /** Peers that are no members, and other groups of the same name, do not get into a group. */
 import { describe, expect, it } from 'vitest';
+import { emptyLog, GroupDraft } from '../../../../runtime/gossip/groups/draft.ts';
 import { stateOf } from '../../../../runtime/gossip/groups/log.ts';
-import { sealMessage, signUpdate } from '../../../../runtime/gossip/groups/wire.ts';
-import { invitationText, keyAfter, writeGroup } from '../../../../runtime/gossip/peer/groups.ts';
-import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
+import { hexOf, sealMessage, signUpdate } from '../../../../runtime/gossip/groups/wire.ts';
+import { keyAfter } from '../../../../runtime/gossip/peer/groups.ts';
 import { MESH } from '../../../simulation/sim-peer.ts';
 import { lossyWorld } from '../../../support/gossip/lossy-world.ts';
 
@@ -14,6 +14,17 @@ const listAt = async ({ api }, { peers }) =>
   (await api.info()).groups[0].members
     .map(({ peerId }) => peers.find(({ own }) => own.peerId === peerId)?.name)
     .toSorted();
+
+/** Stores a group that began without signed updates. */
+async function adopt({ clock }, { store, own }, keys, members, excluded = []) {
+  const draft = new GroupDraft({ own, clock }, { ...emptyLog('ops'), status: 'joined' });
+  draft.adopt({
+    secrets: keys.map(hexOf),
+    members: members.map(keyOf),
+    excluded: excluded.map(keyOf),
+  });
+  await store.commitGroup({ log: draft.log });
+}
 
 /** Continues a history with updates that no command would make. */
 function forge({ relay, clock }, history = []) {
@@ -98,23 +109,16 @@ it(
   },
 );
 
-describe('a new group with the name of an upgraded one', { tags: ['slow'] }, () => {
+describe('a new group with the name of an adopted one', { tags: ['slow'] }, () => {
   it('gets none of its members from a peer that was excluded from it', async () => {
     await using at = await lossyWorld('cy');
     const [ann, bob, cy] = at.peers;
     const first = keyAfter([]);
-    const install = (peer, keys, members, excluded = []) =>
-      writeGroup(peerPaths(at.folder.file(peer.name)).groups, {
-        name: 'ops',
-        keys,
-        members: members.map(keyOf),
-        excluded: excluded.map(keyOf),
-      });
-    const keys = [keyAfter([first]), first];
-    await install(ann, keys, [cy], [bob]);
-    await install(cy, keys, [ann], [bob]);
-    await install(bob, [first], [ann, cy]);
-    for (const { api } of at.peers) await api.info();
+    const keys = [first, keyAfter([first])];
+    await at.run([]);
+    await adopt(at, ann, keys, [cy], [bob]);
+    await adopt(at, cy, keys, [ann], [bob]);
+    await adopt(at, bob, [first], [ann, cy]);
     await at.run(at.peers);
 
     await change(ann, 'leave');
@@ -133,13 +137,14 @@ describe('a new group with the name of an upgraded one', { tags: ['slow'] }, () 
 });
 
 describe('updates that no member has accepted', { tags: ['slow'] }, () => {
-  it('do not undo an exclusion by an earlier release', async () => {
+  it('do not undo a restated exclusion', async () => {
     await using at = await lossyWorld('eve', 'max');
     const [ann, bob, eve, max] = at.peers;
     await found(at, ann, bob, eve);
     const [{ updates }] = await eve.store.groupLogs();
-    const exclusion = { name: 'ops', key: null, members: [bob, bob, eve].map(keyOf) };
-    await bob.api.send({ to: 'ann', text: invitationText(exclusion) });
+    const restated = forge(at, updates);
+    restated.add('exclude', bob.own.keys, [keyOf(eve)], { restates: keyOf(bob) });
+    restated.send(bob, ann);
     await at.run(at.peers);
 
     const forged = forge(at, updates);
@@ -289,9 +294,7 @@ describe('a forged root', { tags: ['slow'] }, () => {
 
     at.relay.loses = ({ header }) =>
       header.sender_id === eve.own.peerId && header.recipient_id === ann.own.peerId;
-    const keys = [keyAfter([])];
-    const members = [keyOf(ann)];
-    await writeGroup(peerPaths(at.folder.file('eve')).groups, { name: 'ops', keys, members });
+    await adopt(at, eve, [keyAfter([])], [ann]);
     await eve.api.addPeer({ publicKey: keyOf(bob) });
     await change(eve, 'invite', bob);
     await change(eve, 'rotate', ann);
@@ -373,8 +376,7 @@ it(
   async () => {
     await using at = await lossyWorld('eve');
     const [ann, bob, eve] = at.peers;
-    const files = { name: 'ops', keys: [keyAfter([])], members: [] };
-    await writeGroup(peerPaths(at.folder.file('eve')).groups, files);
+    await adopt(at, eve, [keyAfter([])], []);
     for (const step of [
       [eve, 'invite', ann],
       [ann, 'join'],

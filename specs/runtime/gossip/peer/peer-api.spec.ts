@@ -1,4 +1,3 @@
-import { mkdirSync, writeFileSync } from 'node:fs';
 import nacl from 'tweetnacl';
 import { describe, expect, it } from 'vitest';
 import { createPeerKey } from '../../../../runtime/gossip/envelope-crypto.ts';
@@ -143,16 +142,12 @@ describe('createPeerApi', () => {
     await expect(at.api.send(request)).rejects.toEqual(key);
     const none = refusal('MESH_ERR_PEER_GROUP');
     await expect(at.api.send({ ...request, group: '../family' })).rejects.toEqual(none);
-    mkdirSync(at.paths.groups, { recursive: true });
-    writeFileSync(`${at.paths.groups}/family.key`, '0f'.repeat(32), { mode: 0o600 });
+    await expect(at.api.messages({ group: 'family' })).rejects.toEqual(key);
+    await at.api.group({ name: 'family', change: 'create' });
     await at.api.send(request);
-    // The broken key of another group hides only what is for that group.
-    writeFileSync(`${at.paths.groups}/chess.key`, 'broken', { mode: 0o600 });
     const readable = { kind: 'group', text: 'for us', group: 'family', recipientName: 'bob' };
     expect((await at.api.messages())[0]).toMatchObject(readable);
-    const broken = { name: 'chess', error: expect.stringContaining('64 lower-case hex digits') };
-    expect((await at.api.info()).groups).toMatchObject([broken, { name: 'family', error: null }]);
-    writeFileSync(`${at.paths.groups}/family.key`, '0e'.repeat(32));
+    await at.api.group({ name: 'family', change: 'leave' });
     expect((await at.api.messages())[0]).toMatchObject({ kind: 'group', text: null });
   });
 

@@ -84,21 +84,6 @@ describe('a relay client', () => {
     client.close();
   });
 
-  it("reads the relay's time from the standard Date header", async () => {
-    // As one of an earlier release.
-    const server = createServer((_, response) => response.end()).listen(0, '127.0.0.1');
-    await once(server, 'listening');
-    const { port } = server.address() as AddressInfo;
-    const times: number[] = [];
-    const onTime = (nowMs: number): void => void times.push(nowMs);
-    const client = clientOf(`http://127.0.0.1:${port}`, { onTime });
-    expect(await client.lease(1, ALWAYS)).toEqual([]);
-    expect(times).toEqual([expect.any(Number)]);
-    expect(Math.abs(Date.now() - (times[0] ?? 0))).toBeLessThan(60_000);
-    client.close();
-    server.close();
-  });
-
   it('reports the error for each message if a whole post is rejected', async () => {
     await using world = await relayWorld({ limits: { bodiesBytesMax: 10, bodyWaitMs: 0 } });
     const results = await world

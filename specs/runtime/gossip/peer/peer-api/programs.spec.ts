@@ -29,7 +29,7 @@ import { VirtualClock } from '../../../../support/virtual-clock.ts';
 const DAY = 24 * 60 * 60_000;
 const coded = (code: string) => expect.objectContaining({ code });
 
-/** Ann and Bob are contacts without a relay: a spec carries each message itself. All fills are lost, as with 0.4.0. */
+/** Ann and Bob are contacts without a relay: a spec carries each message itself. All fills are lost. */
 async function contacts() {
   const stack = new AsyncDisposableStack();
   const folder = stack.use(scratch());
@@ -115,7 +115,7 @@ describe('direct messages', () => {
     expect(await at.read()).toEqual([['d', 4, 1]]);
   });
 
-  it('do not overtake those that an earlier release queued', async () => {
+  it('do not overtake those that a store of 0.3.0 has queued', async () => {
     await using at = await contacts();
     const old = await at.ann.send({ to: 'bob', text: 'old' });
     await at.ann.store.close();
@@ -161,7 +161,7 @@ describe('direct messages', () => {
     expect(await at.bob.messages({ kind: 'direct' })).toMatchObject([{ isContact: false }]);
   });
 
-  it('count as missed, and get no receipt, if 0.4.0 signed them with a former key', async () => {
+  it('count as missed, and get no receipt, if they were stored by 0.4.0 and signed with a former key', async () => {
     await using at = await contacts();
     signWithoutFlags(at.ann.own);
     const { id } = await at.ann.send({ to: 'bob', text: 'a' });
