@@ -1,7 +1,6 @@
 /** Keyed actors in real processes of this release, of the previous one, and of one that is too old. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
-import { setTimeout as pause } from 'node:timers/promises';
 import { execa } from 'execa';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -89,11 +88,13 @@ function startLoad(processes: Map<string, Awaited<ReturnType<typeof startBank>>>
   }
 
   const clients = ACCOUNTS.map(async (path, key) => {
-    for (let count = 0; !isStopping; count++, await pause(PACE_MS)) {
+    for (let count = 0; !isStopping; count++) {
       const type = path === SUSPENDED ? 'add' : EVENTS[count % EVENTS.length];
       const token = `${type} ${count}`;
       await deliver(path, type, token, key + Math.floor(count / EVENTS.length));
       acknowledged.get(path).push(token);
+      // This only limits the rate. No assertion depends on it.
+      await new Promise((resolve) => setTimeout(resolve, PACE_MS));
     }
   }).map((client) => client.catch((error) => failures.push(error)));
   onTestFinished(() => void (isStopping = true));

@@ -48,26 +48,26 @@ export function clusterOperationsSuite(start) {
       [{}, [0, 1, 2, 3, 4, 5]],
       [{ state: 'pastDue' }, [0, 1, 2]],
       [{ state: 'pastDue > waiting', after: orders[0], limit: 1 }, [1]],
-      [{ state: 'pastDue', isHeld: false }, [0, 2]],
+      [{ state: 'pastDue', suspended: false }, [0, 2]],
       [{ state: 'past' }, [3]],
       [{ state: 'past.b' }, [3]],
       [{ state: 'waiting' }, []],
-      [{ isHeld: true }, [1]],
       [{ suspended: true }, [1]],
-      [{ state: 'pastDue', suspended: false }, [0, 2]],
-      [{ isHeld: true, state: 'active' }, []],
+      // The commands of 0.6.0 send this name.
+      [{ isHeld: true }, [1]],
+      [{ state: 'pastDue', isHeld: false }, [0, 2]],
+      [{ suspended: true, state: 'active' }, []],
       [{ state: 'active', olderThanMs: 3_600_000 }, []],
     ])
       expect(pathsOf(await list(POOL, page)), JSON.stringify(page)).toEqual(
         keys.map((key) => orders[key]),
       );
     expect(await count(POOL, { olderThanMs: 3_600_000 })).toEqual([]);
-    expect(await count(POOL, { isHeld: true })).toMatchObject([
+    expect(await count(POOL, { suspended: true })).toMatchObject([
       { actors: 1, suspended: 1, held: 1 },
     ]);
 
     const suspended = { code: 'MESH_ERR_CLUSTER_PAUSED', reason: expect.any(String) };
-    expect(await count(POOL, { suspended: true })).toMatchObject([{ actors: 1 }]);
     expect(await list(POOL, { limit: 2 })).toMatchObject([{ suspended: null }, { suspended }]);
     expect(await tree.cluster.get(orders[1])).toMatchObject({ suspended });
     expect(await tree.cluster.find(orders[1])).toMatchObject([
@@ -118,7 +118,7 @@ export function clusterOperationsSuite(start) {
     const group = { supervisor: POOL, state: 'waiting' };
     expect(await tree.cluster.pause(group)).toMatchObject({ applied: 3 });
     await sendAll(tree, orders, add(1));
-    expect(await tree.cluster.resume({ supervisor: POOL, isHeld: true })).toMatchObject({
+    expect(await tree.cluster.resume({ supervisor: POOL, suspended: true })).toMatchObject({
       applied: 3,
     });
     expect(await settle(tree, orders)).toEqual(orders.map(() => [1]));

@@ -49,12 +49,12 @@ function selectionSuite(journalOf, openStore) {
       [{ state: 'wait' }, []],
       [{ state: 'waiting,open' }, []],
       [{ state: 'waiting > open' }, []],
-      [{ isHeld: true }, [PAUSED]],
-      [{ isHeld: false }, [FREE]],
-      [{ isHeld: false, state: 'waiting' }, [FREE]],
+      [{ suspended: true }, [PAUSED]],
+      [{ suspended: false }, [FREE]],
+      [{ suspended: false, state: 'waiting' }, [FREE]],
       [{ olderThanMs: 0 }, [PAUSED, FREE]],
       [{ olderThanMs: HOUR }, []],
-      [{ olderThanMs: HOUR, isHeld: true }, []],
+      [{ olderThanMs: HOUR, suspended: true }, []],
     ]) {
       const held = Number(paths.includes(PAUSED));
       expect(
@@ -89,7 +89,7 @@ function selectionSuite(journalOf, openStore) {
     expect(await cluster.pause(group)).toMatchObject({ applied: 1, skipped: 1 });
     expect(await cluster.replay(group)).toMatchObject({ applied: 2, skipped: 0 });
     expect(await cluster.delete(PAUSED)).toMatchObject({ applied: 1 });
-    expect(pathsOf(await cluster.list(POOL, { isHeld: true }))).toEqual([FREE]);
+    expect(pathsOf(await cluster.list(POOL, { suspended: true }))).toEqual([FREE]);
     expect((await cluster.overview()).mail.waiting).toBe(1);
     expect(await cluster.delete(group)).toMatchObject({ applied: 1 });
     for (const pool of [POOLS[0], POOLS[2]]) {

@@ -111,7 +111,7 @@ export async function runCallsSeed(seed, plant?) {
     world.rows(`SELECT path FROM mesh_actor WHERE record ->> '$.snapshot.value' = 'charging'
       UNION SELECT path FROM mesh_call UNION SELECT path FROM mesh_mail WHERE path LIKE 'shop/order/%'`);
   for (let lease = 0; lease < LEASES_MAX && unfinished().length > 0; lease++) {
-    ignore(processes[0].tree.cluster.resume({ supervisor: 'shop/order', isHeld: true }));
+    ignore(processes[0].tree.cluster.resume({ supervisor: 'shop/order', suspended: true }));
     await world.run(LEASE_MS);
   }
 

@@ -135,7 +135,7 @@ export async function runKeyedSeed(seed, plant) {
   for (let lease = 0; lease < LEASES_MAX && !(await isDone()); lease++) {
     processes
       .at(-1)
-      .tree.cluster.resume({ supervisor: 'shop/order', isHeld: true })
+      .tree.cluster.resume({ supervisor: 'shop/order', suspended: true })
       // A failed command is repeated in the next round.
       .catch(() => {});
     await world.run(LEASE_MS);

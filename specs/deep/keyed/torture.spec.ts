@@ -99,7 +99,7 @@ async function torture(pauseOrder) {
   const patient = { timeoutMs: 600_000 };
   await cluster.pause({ supervisor, state: 'idle' }, patient);
   await until(async () => (await sql('SELECT FROM mesh.mesh_mail WHERE seq < 0')).length > 0);
-  await cluster.resume({ supervisor, isHeld: true }, patient);
+  await cluster.resume({ supervisor, suspended: true }, patient);
   await store.close();
 
   a.send(pauseOrder);

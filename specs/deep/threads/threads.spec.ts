@@ -353,8 +353,8 @@ describe('a tree with a child in a thread', () => {
         {},
         { journal },
       );
-      const [{ path, state: shown, setAside }] = world.tree.describe().children;
-      outcomes.push([shown, world.tree.snapshotOf(path)?.context?.born, setAside?.cause.code]);
+      const [{ path, state: shown, suspended }] = world.tree.describe().children;
+      outcomes.push([shown, world.tree.snapshotOf(path)?.context?.born, suspended?.cause.code]);
     }
     expect(outcomes).toEqual([
       ['old', 'old', undefined],

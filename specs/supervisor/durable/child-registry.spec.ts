@@ -218,7 +218,7 @@ describe('a durable child that keeps failing', () => {
       ['x:stopped', 'y:2'],
       ['set_aside pool/x'],
     ]);
-    expect(tree.whichChildren('root/pool')[0].setAside).toMatchObject({
+    expect(tree.whichChildren('root/pool')[0].suspended).toMatchObject({
       code: 'MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE',
       cause: { message: 'crashed in an effect' },
     });
@@ -244,16 +244,14 @@ describe('a durable child that keeps failing', () => {
     const suspended = { code: 'MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE' };
     const full = [1, 2, 4, 8, 16, 32, 60, 60].map((seconds) => seconds * 1000);
     expect(full.filter((ms, at) => !(delays[at] <= ms && delays[at] >= 0.8 * ms))).toEqual([]);
-    expect(world.tree.describe().children).toMatchObject([
-      { status: 'stopped', suspended, setAside: suspended },
-    ]);
+    expect(world.tree.describe().children).toMatchObject([{ status: 'stopped', suspended }]);
     expect(world.tree.whichChildren('root')).toMatchObject([{ suspended }]);
     expect(world.reports.filter((report) => report.suspended)).toMatchObject(
       delays.map(() => ({ type: 'set_aside', suspended })),
     );
     isBroken = false;
     await world.clock.advance(60_000);
-    expect([contextOf(world), world.tree.whichChildren('root')[0].setAside]).toEqual([
+    expect([contextOf(world), world.tree.whichChildren('root')[0].suspended]).toEqual([
       { count: 1 },
       undefined,
     ]);

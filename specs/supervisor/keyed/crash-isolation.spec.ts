@@ -76,7 +76,7 @@ it('an actor whose first event kills the process is suspended, and the event is 
   const { tree } = await world.start('web', () => shopOf(), { owns: false });
   for (const path of ['shop/order/0', BAD, 'shop/order/1']) tree.send(path, add(path));
   await service.runFor(4000);
-  const listed = tree.cluster.list('shop/order', { isHeld: true });
+  const listed = tree.cluster.list('shop/order', { suspended: true });
   await world.run(10);
   expect([service.deaths, await listed]).toMatchObject([
     5,

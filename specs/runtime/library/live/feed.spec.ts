@@ -29,7 +29,8 @@ function quietServer({ connectionsMax = Infinity } = {}) {
       stream.enqueue(
         Buffer.from(`data: {"rev":${server.rev},"userDigest":"ann","state":{"context":{}}}\n\n`),
       );
-      if (!init.headers.accept.includes('poll')) server.streams.add(stream);
+      if (init.headers.accept.includes('poll')) return stream.close();
+      server.streams.add(stream);
       init.signal.addEventListener('abort', () => server.streams.delete(stream));
     };
     return server.get?.(init) ?? new Response(new ReadableStream({ start }));

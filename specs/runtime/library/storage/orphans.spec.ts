@@ -159,7 +159,10 @@ it.each([
 ])('`mesh run` suggests the narrowest override: %s', async (finding, child) => {
   await run(chat(worker('a')), fill('chat/a'));
   const refusal = await run(chat(child)).catch((error) => error);
-  expect(hintFor(refusal).hint).toContain(`--env MESH_ACCEPT=${finding}`);
+  const diagnosis = { code: refusal.details.finding };
+  expect(hintFor({ ...refusal.toJSON(), diagnosis }).hint).toContain(
+    `--env MESH_ACCEPT=${finding}`,
+  );
 });
 
 it('checkRelease covers finished actors and context fields, and can accept `stranded`', async () => {

@@ -42,7 +42,7 @@ async function outcomeOf(seed: number, release: Release): Promise<string[] | 'he
       ...(migrate && { version: String(version), migrate }),
     } as const;
     const { tree } = await program(journal, [durable(logic, resume)], { clock });
-    if (tree.whichChildren('root')[0]?.setAside) {
+    if (tree.whichChildren('root')[0]?.suspended) {
       expect(journal.load('root/a')?.record).toBe(stored);
       return 'held';
     }

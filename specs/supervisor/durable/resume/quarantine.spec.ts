@@ -64,7 +64,7 @@ describe('an incompatible record', () => {
       await world.crash('b');
       await world.clock.advance(600_000);
       expect(world.children()).toEqual(['a:stopped', 'b:2']);
-      expect(world.tree.describe().children[0]?.setAside).toMatchObject({
+      expect(world.tree.describe().children[0]?.suspended).toMatchObject({
         cause: { code: 'MESH_ERR_JOURNAL_SNAPSHOT_HELD', cause: { code } },
       });
       expect([journal.load('root/a')?.record, journal.quarantined()]).toEqual([text, []]);

@@ -51,7 +51,7 @@ it('the cluster view shows why an actor is suspended, even if its record cannot 
   await using tree = await startTestTree(faultyShopOf(), { journal });
   await tree.settle();
   const reason = expect.stringContaining('a bug in migrate');
-  expect((await clusterView(tree, '')).held).toMatchObject({
+  expect((await clusterView(tree, '')).suspended).toMatchObject({
     count: 1,
     newest: [{ path, reason }],
   });

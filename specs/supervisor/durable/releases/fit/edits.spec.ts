@@ -22,7 +22,7 @@ async function upgraded(before, after, { events = [], nowMs = START_MS + 100 } =
   const clock = new VirtualClock(nowMs);
   const world = await program(afterCrash(journal), [after], { clock });
   const state = () =>
-    world.tree.whichChildren('root')[0].setAside
+    world.tree.whichChildren('root')[0].suspended
       ? 'suspended'
       : world.tree.snapshotOf('root/a').value;
   return { clock, state, [Symbol.asyncDispose]: () => world[Symbol.asyncDispose]() };

@@ -80,8 +80,8 @@ it.each([
   [true, 'resume'],
   [false, 'pause'],
 ])(
-  'a group command with `isHeld: %s` does not delete an actor after a %s',
-  async (isHeld, change) => {
+  'a group command with `suspended: %s` does not delete an actor after a %s',
+  async (suspended, change) => {
     const arrival = Promise.withResolvers();
     await using world = clusterWorld({
       plant: (store) => ({
@@ -95,8 +95,8 @@ it.each([
     const { tree } = await world.start('a', () => shopOf());
     for (const path of [MOVES, STAYS]) tree.send(path, { type: 'hello' });
     await world.run(200);
-    if (isHeld) await outcome(world, tree.cluster.pause({ supervisor: POOL, state: 'open' }));
-    const report = tree.cluster.delete({ supervisor: POOL, isHeld });
+    if (suspended) await outcome(world, tree.cluster.pause({ supervisor: POOL, state: 'open' }));
+    const report = tree.cluster.delete({ supervisor: POOL, suspended });
     await world.run(200);
     await outcome(world, tree.cluster[change](MOVES));
     arrival.resolve();
