@@ -150,7 +150,6 @@ describe('mesh', () => {
 
   it.each([
     [{ state: 'failed', why: 'Reworded.', whyCode: 'run_failed' }, /mesh job run hello/],
-    [{ state: 'failed', why: 'The run of noon failed.' }, /mesh job run hello/],
     [{ state: 'degraded', why: 'Reworded.', whyCode: 'volume_unavailable' }, /^$/],
   ])('chooses the advice for the status %j', async (verdict, advice) => {
     const fake = createFakeMesh();

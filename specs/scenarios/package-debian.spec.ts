@@ -41,6 +41,13 @@ describe('the Debian package', needs('debootstrap', 'systemd-nspawn', 'ip'), () 
     expect(await server.ok(main)).not.toBe(before);
     expect(await server.ok(ASK)).toBe('hello');
 
+    const upgradeFrom = async (version: string) =>
+      (await server.sh(`/var/lib/dpkg/info/mycelium-mesh.preinst upgrade ${version}`)).exitCode;
+    expect([await upgradeFrom('0.5.0'), await upgradeFrom('0.6.0')]).toEqual([1, 0]);
+    await server.ok('systemctl stop mesh.socket mesh.service');
+    expect(await upgradeFrom('0.5.0')).toBe(0);
+    await server.ok(START);
+
     expect(await server.ok('apt-get remove -y mycelium-mesh 2>&1')).toContain('/var/lib/mesh');
     expect((await server.sh('pgrep -f [s]hop.cjs')).stdout).toBe('');
     expect(existsSync(at('usr/bin/mesh'))).toBe(false);

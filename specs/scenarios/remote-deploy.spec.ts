@@ -239,9 +239,11 @@ Host keyless
         expect(await refused('--host', host, ...args)).toContain(reason);
     server.put(
       'mesh',
-      '[ "$1" = --version ] && echo 0.0.9 && exit; echo "error: unknown command" >&2; exit 2',
+      '[ "$1" = --version ] && echo 0.1.0 && exit; echo "error: unknown command" >&2; exit 2',
     );
-    expect(await refused('--host', 'server', 'run', 'shop', './shop')).toMatch(/server.* 0\.0\.9/);
+    expect((await server.type('--host', 'server', 'run', 'shop', './shop')).stderr).toMatch(
+      /server.* 0\.1\.0.*MESH_ERR_CONTROL_TOO_OLD/s,
+    );
     server.put('mesh', 'exit 127');
     expect(await refused('--host', 'server', 'run', 'shop', './shop')).toMatch(
       /`mesh` program.*on server/,

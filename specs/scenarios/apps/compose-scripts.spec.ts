@@ -127,11 +127,11 @@ describe('the name of a service', () => {
     await using server = await startSshServer();
     chmodSync(join(server.laptop, '../server'), 0o711);
     const run = (line) => server.type('--host', 'server', ...line.split(' '));
-    const apply = async (folder, files = {}) => {
+    const apply = async (folder, files = {}, options = '') => {
       const path = join(server.laptop, folder);
       put(path, { ...PROJECT, ...files });
       put(path, { 'apps.toml': await ok(run(`convert ${folder}/compose.yaml`)) });
-      return run(`apply ${folder}/apps.toml`);
+      return run(`apply ${folder}/apps.toml${options}`);
     };
 
     await ok(apply('blog'));
@@ -140,8 +140,8 @@ describe('the name of a service', () => {
     await ok(run('data import store store-data.tar.gz --force'));
 
     await ok(apply('r1', { '.env': 'COMPOSE_PROJECT_NAME=' }));
-    for (const folder of ['r2', 'r3'])
-      expect(await ok(apply(folder))).toContain(`store: join project ${folder}`);
-    expect((await apply('copy')).stderr).toContain('mesh apply --adopt');
+    expect(await ok(apply('r2', {}, ' --adopt'))).toContain('store: join project r2');
+    for (const folder of ['r3', 'copy'])
+      expect((await apply(folder)).stderr).toContain('mesh apply --adopt');
   });
 });

@@ -82,6 +82,7 @@ const OTHER_READS: Readonly<Record<string, Readonly<Record<string, number>>>> = 
   },
   'a file that the product wrote for itself': {
     'cli/commands/node/remembered-options.ts': 2,
+    'cli/commands/service/upgrade-steps.ts': 1,
     'cli/remote/pending-deployments.ts': 1,
     'cli/remote/ssh.ts': 1,
     'cli/service/successor.ts': 1,
@@ -99,6 +100,7 @@ const OTHER_READS: Readonly<Record<string, Readonly<Record<string, number>>>> = 
     'library/storage/keyed/file-requests.ts': 1,
     'mesh/access/users.ts': 1,
     'mesh/alerts/alert-file.ts': 1,
+    'mesh/control/client.ts': 1,
     'mesh/data/backup-settings.ts': 2,
     'mesh/data/carry-over.ts': 1,
     'mesh/data/stray-databases.ts': 1,

@@ -38,14 +38,12 @@ it.each([
   },
 );
 
-it('repeats its undo as a plain deployment if the mesh does not know rollbackTo', async () => {
+it('rolls back to the last successful deployment of the previous package', async () => {
   const calls = [];
   const control = {
     async run({ app, digest, rollbackTo }) {
       calls.push([digest, rollbackTo]);
-      if (rollbackTo === undefined) return { app, generation: 3 + calls.length };
-      const code = 'MESH_ERR_CONTROL_INVALID_REQUEST';
-      throw Object.assign(new Error('Unrecognized key: "rollbackTo"'), { code });
+      return { app, generation: 3 + calls.length };
     },
     async *follow(_, generation) {
       if (generation === 4) throw new Error('It failed.');
@@ -71,7 +69,6 @@ it('repeats its undo as a plain deployment if the mesh does not know rollbackTo'
   expect(calls).toEqual([
     ['new', undefined],
     ['old', 1],
-    ['old', undefined],
   ]);
 });
 

@@ -53,7 +53,7 @@ it.each([
   });
 });
 
-it('replacementOf reminds the operator to set options if an older release stored none', () => {
+it('replacementOf reminds the operator to set options if the server stored none', () => {
   expect(replacementOf('beta', undefined)).toEqual({
     words: [],
     steps: [expect.stringContaining('--listen')],
