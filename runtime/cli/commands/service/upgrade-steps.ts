@@ -86,7 +86,7 @@ function nextSettings({ pid }: MeshInfo) {
 }
 
 const isSandboxed = ({ mesh, manifest }: Deployed): boolean =>
-  mesh.isolation?.noSandbox === null && !manifest.image;
+  mesh.isolation.noSandbox === null && !manifest.image;
 
 const isRoot = ({ pid }: MeshInfo): boolean => statSync(`/proc/${pid}`).uid === 0;
 

@@ -12,6 +12,7 @@ import { text } from '../../../library/commands/option-values.ts';
 import { serve } from '../../serve.ts';
 import { checkListen } from '../../serving-options.ts';
 import { checkCertificateFiles } from '../../../edge/tls/certificate-files.ts';
+import { checkServerVersions } from '../../../mesh/servers/find-servers.ts';
 import { findPredecessor, type Predecessor } from '../../service/successor.ts';
 import { isSocketActivated, isManaged } from '../../service/systemd.ts';
 import { invitationOf } from '../node/invitation.ts';
@@ -106,7 +107,10 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
 
   checkListen(settings);
   // Check now, while the previous runtime is still serving.
-  if (predecessor !== null) checkCertificateFiles(settings.edge.certificateFiles, true);
+  if (predecessor !== null) {
+    checkCertificateFiles(settings.edge.certificateFiles, true);
+    await checkServerVersions(home);
+  }
   await checkApp(invocation);
 
   const logger = createLogger({ level: log });
