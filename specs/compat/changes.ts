@@ -4,7 +4,7 @@ import changes from './changes.json' with { type: 'json' };
 export interface Change {
   /** A quotation from the upgrade steps in CHANGELOG.md. */
   readonly step: string;
-  /** Each is `FILE SUBJECT`, as a failing spec prints it before the colon. In the subject, `*` matches any text. */
+  /** Each is `FILE SUBJECT`, as a failing spec prints it before the details. In the subject, `*` matches any text. */
   readonly differs: readonly string[];
 }
 
