@@ -13,7 +13,7 @@ export const PREVIOUS_RELEASE: string = previous.commit;
 export const PREVIOUS_VERSION: string = previous.version;
 
 /** The commits at which releases were frozen, oldest first. Each has a folder with what it stored. */
-export const RELEASES: readonly string[] = releases.map(({ commit }) => commit);
+const RELEASES: readonly string[] = releases.map(({ commit }) => commit);
 
 /** The options of a spec for this release. Each commit checks the oldest and the newest release, and the nightly proof checks all. */
 export const tagsOfRelease = (release: string) => ({
