@@ -7,14 +7,16 @@ import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { groupsIn } from '../../runtime/gossip/peer/groups.ts';
+import { stateOf } from '../../runtime/gossip/groups/log.ts';
+import { openPeerStore } from '../../runtime/gossip/store/peer-store.sqlite.ts';
+import { systemClock } from '../../runtime/system/clock.system.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
 import { eventually, until } from '../support/until.ts';
 import { opened } from './opened.ts';
 import { restoreDump } from './postgres-dump.ts';
-import { filesIn, tagsOfRelease } from './releases.ts';
+import { tagsOfRelease } from './releases.ts';
 
 const releases = readdirSync(import.meta.dirname).filter((name) =>
   existsSync(join(import.meta.dirname, name, 'state.tar.gz')),
@@ -188,6 +190,12 @@ function specsOfState(release: string): void {
 
   it('has a pool, and suspended actors that resume when they fit', needs('faketime'), async () => {
     await using state = await open();
+    // The stored program takes the upgrade step for `held` and `setAside`.
+    const program = state.place('durable/suspended.mjs');
+    writeFileSync(
+      program,
+      readFileSync(program, 'utf8').replaceAll(/\.(held|setAside)\b/g, '.suspended'),
+    );
     expect(JSON.parse(await state.program('durable/suspended.mjs', 'look'))).toEqual({
       pool: [['pool/a'], ['pool/b']],
       single: ['MESH_ERR_JOURNAL_SNAPSHOT_HELD', ['single']],
@@ -197,11 +205,16 @@ function specsOfState(release: string): void {
 
   if (BEFORE_050.has(release)) return;
 
-  it('has the peer that a group excluded', async () => {
+  it('has the peer that a group excluded', needs('faketime'), async () => {
     await using state = await open();
-    const [folder] = filesIn(state.place('alice'), '**/groups');
     const carol = readFileSync(state.place('work/carol.id'), 'utf8').trim();
-    expect(groupsIn(state.place(`alice/${folder}`))).toMatchObject([{ excluded: [carol] }]);
+    await state.ask('--home', state.place('alice'), 'group', 'ls');
+    const store = await openPeerStore({
+      path: state.place('alice/peer/peer.sqlite'),
+      clock: systemClock,
+    });
+    const [log] = await store.groupLogs().finally(() => store.close());
+    expect(stateOf(log).standingOf(carol)).toBe('excluded');
   });
 
   describe('with calls, parts, fields, a log, presence and a child machine', () => {
