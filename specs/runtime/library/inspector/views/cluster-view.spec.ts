@@ -61,3 +61,23 @@ it('the cluster view shows why an actor is suspended, even if its record cannot 
     waiting: 1,
   });
 });
+
+it('the cluster view hides a private key in every copy of the reason for a suspension', async () => {
+  using journal = journalInMemory();
+  const migrate = () => {
+    throw new Error('cannot parse -----BEGIN PRIVATE KEY----- hunter2');
+  };
+  {
+    await using tree = await startTestTree(shopOf(), { journal });
+    await tree.sendDurably('shop/order/42', add('tea'), { until: 'applied' });
+  }
+  const resume = { from: 'snapshot', version: '2', migrate };
+  await using tree = await startTestTree(shopOf({ child: { resume } }), { journal });
+  tree.send('shop/order/42', add('milk'));
+  await tree.settle();
+
+  const view = await clusterView(tree, '42', { supervisor: 'shop/order', suspended: true });
+  expect(JSON.stringify(await tree.cluster.overview())).toContain('hunter2');
+  expect([view.held.count, view.found.length, view.listed.rows.length]).toEqual([1, 1, 1]);
+  expect(JSON.stringify(view)).not.toContain('hunter2');
+});
