@@ -11,16 +11,15 @@ import { processLogger } from '../../system/process-logger.ts';
 import { effectName } from '../charts/chart.ts';
 import { checkStartWith } from './start-with.ts';
 
-const GRAPH = fields(
-  'always samples input id outputs errors snapshots serialize onThrow statesMax',
-);
-const SEARCH = { ...GRAPH, ...fields('events guess startWith') };
+const SHARED = fields('always input id outputs errors snapshots serialize onThrow statesMax');
+const GRAPH = fields('samples', SHARED);
+const SEARCH = fields('events guess startWith', SHARED);
 const MODELS = {
   exploreMachine: GRAPH,
   edgePaths: GRAPH,
   graphOptions: GRAPH,
   savedRelease: GRAPH,
-  testMachine: SEARCH,
+  testMachine: { ...GRAPH, ...SEARCH },
   modelTests: {
     ...SEARCH,
     ...fields('durable errorClasses casePer sendIgnored checkTimers sut'),

@@ -43,8 +43,9 @@ export async function testOne(invocation: Invocation, name: string) {
     ? invocation.catalog?.builtInModels(name)
     : modelOf(modelName));
 
-  // The command is meant for a model that a project also passes to `modelTests`.
-  checkModel('modelTests', models, [machine]);
+  // The command is meant for a model that a project also passes to `modelTests`, but also takes `samples`.
+  const shared = [models ?? []].flat().map((model) => ({ ...model, samples: undefined }));
+  checkModel('modelTests', shared, [machine]);
 
   using _console = limitConsole(invocation);
   const guessing = [models ?? {}].flat().map((model) => ({ ...model, guess: true }));

@@ -267,7 +267,6 @@ describe('modelTests with a system under test', () => {
     expect(() => modelTests(bell, { samples })).toThrow(
       expect.objectContaining({ code: 'MESH_ERR_CHART_MODEL' }),
     );
-    expect(modelTests(bell, { samples, events: samples }).cases).not.toEqual([]);
   });
 
   it('has a finite graph for a machine that stores the time', () => {
