@@ -194,20 +194,11 @@ function writeProject(folder: string, text: string, more = ''): string {
   return join(folder, 'apps.toml');
 }
 
-/** What a visitor, bob and ann get from a server's proxy: the body, or else the status. */
+/** What a visitor, bob and ann get from a server's proxy: the body, or else the status, which is 0 without a response. */
 const answersOf = (server, app: string) =>
-  ['', 'bob', 'ann'].map((user) => {
-    const curl = [
-      '-sS',
-      '-m',
-      '5',
-      '-w',
-      '\n%{http_code}',
-      ...(user ? ['-u', `${user}:swordfish`] : []),
-    ];
-    const [, body, status] = /^(.*)\n(\d+)$/s.exec(
-      server.run('curl', ...curl, `http://127.0.0.1:8080/${app}/`),
-    );
+  ['', '-u bob:swordfish', '-u ann:swordfish'].map((user) => {
+    const curl = `curl -s -m 2 -w '|%{http_code}' ${user} http://127.0.0.1:8080/${app}/ || true`;
+    const [body, status] = server.run('sh', '-c', curl).split('|');
     return status === '200' ? body : Number(status);
   });
 
@@ -337,6 +328,7 @@ it(
     beta.use(checkOut(TOO_OLD, join(lab.folder, 'too-old')));
     await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
     await beta.up(...joinArgs(), '--name', 'beta');
+    await alpha.start('run', 'wiki', writeShop(join(lab.folder, 'public'), 1), '--min', '2');
 
     const stateOfAlpha = async () => [
       await control.info(),
@@ -347,35 +339,32 @@ it(
     await expect(alpha.start('upgrade')).rejects.toThrow(ABOUT_BETA);
     expect(await stateOfAlpha()).toEqual(before);
 
-    // The lease of beta outlasts it.
-    process.kill((await connectControl(beta.home).info()).pid, 'SIGTERM');
-    await until(() => !beta.has('main.ts'), 'beta has stopped');
+    // The lease of beta outlasts it, and so does its instance of wiki.
+    beta.kill('main.ts');
     await alpha.start('upgrade');
     await alpha.start('apply', writeProject(join(lab.folder, 'project'), 'private'));
     await alpha.start('run', 'shop', writeShop(join(lab.folder, 'shop'), 1));
 
     await beta.up('up');
     await eventually(() => expect(beta.get('/shop/')).toBe('v1'));
-    await eventually(async () => {
-      expect(serversOn(alpha).flatMap(({ problems }) => problems)).toEqual([
-        expect.stringMatching(ABOUT_BETA),
-      ]);
-      expect((await control.notices()).troubles).toMatchObject([
-        { text: expect.stringMatching(ABOUT_BETA) },
-      ]);
-    });
-    // The second instance is placed on beta.
-    await control.scale({ app: 'wiki', min: 2, max: 2 });
-    await eventually(async () => {
-      const { slots } = await control.status('wiki');
-      expect(JSON.stringify(slots.filter(({ node }) => node === 'beta'))).toContain(
-        'MESH_GATE_NEEDS',
+    // The third instance is placed on beta.
+    await control.scale({ app: 'wiki', min: 3, max: 3 });
+    const scaling = async () => (await control.status('wiki')).deployments[0];
+    await until(async () => (await scaling()).outcome !== 'pending', 'the scaling has ended');
+    const apps = ['wiki', 'team'];
+    expect(apps.flatMap((app) => answersOf(beta, app))).toEqual(Array(6).fill(expect.any(Number)));
+    expect((await scaling()).reason).toMatchObject({ node: 'beta' });
+    for (const app of apps)
+      await eventually(() =>
+        expect(answersOf(alpha, app)).toEqual([401, 401, 'private undefined']),
       );
+
+    const notice = expect.stringMatching(ABOUT_BETA);
+    await eventually(async () => {
+      expect(serversOn(alpha).flatMap(({ problems }) => problems)).toEqual([notice]);
+      const { troubles } = await control.notices();
+      expect(troubles.filter(({ kind }) => kind === 'machine')).toMatchObject([{ text: notice }]);
     });
-    for (const app of ['wiki', 'team']) {
-      expect(answersOf(alpha, app)).toEqual([401, 401, 'private undefined']);
-      expect(answersOf(beta, app)).not.toContain('private undefined');
-    }
 
     await expect(gamma.up(...joinArgs(), '--name', 'gamma')).rejects.toThrow(ABOUT_BETA);
   },
