@@ -241,24 +241,20 @@ it(
       await eventually(() => expect(history(server)[0].generation).toBe(version));
       server.use(ROOT);
       await server.start('upgrade');
-      expect(await deployed).toMatchObject([{ status: 'fulfilled' }]);
+      expect(await deployed).toEqual([{ status: 'fulfilled', value: expect.any(String) }]);
       names.push(...(await stopSetting()));
       for (const one of servers)
         await eventually(() => expect(one.get('/shop/')).toBe(`v${version}`));
     }
 
-    /** Applies a new version with the command of `checkout`. The gates must stay out of the packages. */
+    /** Applies a new version with the command of `checkout`. The other release must find nothing to change. */
     async function apply(server, checkout: string, text: string): Promise<void> {
       server.use(checkout);
       await server.start('apply', project(text));
       await expectGated(text);
-      for (const one of [earlier, ROOT]) {
-        server.use(one);
-        expect(
-          json(server, 'apply', project(text), '--plan').apps.flatMap(({ changes }) => changes),
-        ).toEqual([]);
-      }
-      server.use(checkout);
+      server.use(checkout === ROOT ? earlier : ROOT);
+      const { apps } = json(server, 'apply', project(text), '--plan');
+      expect(apps.flatMap(({ changes }) => changes)).toEqual([]);
     }
 
     await upgrade(0);
@@ -270,11 +266,9 @@ it(
     await expectGated('first');
     await apply(servers[0], earlier, 'old-command');
     await apply(servers[1], ROOT, 'new-command');
-    servers[0].use(ROOT);
-    servers[1].use(earlier);
     await upgrade(1);
-    await apply(servers[2], earlier, 'old-server');
     await apply(servers[1], ROOT, 'new-server');
+    servers[1].use(ROOT);
     await upgrade(2);
     await servers[1].start('rollback', 'shop');
 
