@@ -64,7 +64,7 @@ const FATES: Record<RequestKind, Partial<Record<Decision, OpenRequest['fate']>>>
   removal: {},
 };
 
-export function overtaken(request: OpenRequest, decision: Decision): OpenRequest {
+function overtaken(request: OpenRequest, decision: Decision): OpenRequest {
   const fate = FATES[request.kind][decision];
   return fate === undefined || request.fate === 'cancelled' ? request : { ...request, fate };
 }

@@ -8,13 +8,11 @@ import {
   afterDecision,
   blockerOf,
   isDeploying,
-  overtaken,
   withRequest,
   type Admission,
   type OpenRequest,
   type ReleaseClaim,
 } from '../../../machines/workload/requests.ts';
-import { hasChange, setsVersion } from '../../../machines/workload/unfinished.ts';
 import type { Database } from './database.ts';
 import { REQUESTS_PER_APP_MAX } from './limits.ts';
 import * as rows from './records.ts';
@@ -23,26 +21,18 @@ const REQUESTS = -1;
 
 interface Stored {
   readonly requests?: readonly OpenRequest[];
-  /** The generation up to which the history has been applied to the requests. */
-  readonly seen?: number;
 }
 
-const generationOf = (db: Database, app: string): number => rows.planRow(db, app)?.generation ?? 0;
-
-/** Oldest first. A server of 0.5.0 knows no requests, and overtakes them through the history. */
-export function requestsOf(db: Database, app: string): readonly OpenRequest[] {
-  const { requests = [], seen = 0 } = (rows.configurationRow(db, app, REQUESTS) ?? {}) as Stored;
-  if (requests.length === 0 || generationOf(db, app) <= seen) return requests;
-  const unseen = rows.deploymentRows(db, app).filter(({ generation }) => generation > seen);
-  if (unseen.some((entry) => hasChange(entry, 'stop')))
-    return requests.map((one) => overtaken(one, 'stop'));
-  return unseen.some(setsVersion) ? requests.map((one) => overtaken(one, 'version')) : requests;
-}
+/** Oldest first. */
+export const requestsOf = (db: Database, app: string): readonly OpenRequest[] =>
+  (rows.configurationRow(db, app, REQUESTS) as Stored | undefined)?.requests ?? [];
 
 /** Must follow the transaction's last change to the app's history. */
 export function putRequests(db: Database, app: string, requests: readonly OpenRequest[]): void {
   const key = { app, restart: REQUESTS };
-  const configuration = { env: {}, secrets: {}, requests, seen: generationOf(db, app) };
+  // A server of 0.6.0 cancels the requests if the history has a deployment after `seen`.
+  const seen = rows.planRow(db, app)?.generation ?? 0;
+  const configuration = { env: {}, secrets: {}, requests, seen };
   if (requests.length > 0) db.put('configurations', { ...key, configuration });
   else db.run('DELETE FROM configurations WHERE app = :app AND restart = :restart', key);
 }
