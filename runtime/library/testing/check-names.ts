@@ -12,8 +12,8 @@ import { effectName } from '../charts/chart.ts';
 import { checkStartWith } from './start-with.ts';
 
 const SHARED = fields('always input id outputs errors snapshots serialize onThrow statesMax');
-const GRAPH = fields('samples', SHARED);
-const SEARCH = fields('events guess startWith', SHARED);
+const GRAPH = { ...SHARED, ...fields('samples') };
+const SEARCH = { ...SHARED, ...fields('events guess startWith') };
 const MODELS = {
   exploreMachine: GRAPH,
   edgePaths: GRAPH,
