@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer as createHttpsServer } from 'node:https';
 import { createServer } from 'node:net';
 import { expect, it } from 'vitest';
+import { diagnoseProbe } from '../../../../machines/workload/diagnosis.ts';
 import { hintFor } from '../../../../runtime/deploy/deployment-error.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import { createHealthProbe } from '../../../../runtime/workload/process/health.http.ts';
@@ -39,6 +40,10 @@ it('a TLS port that closes a plain connection is named, with a hint', async () =
   await using server = createHttpsServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
   await until(async () => (await probe(server)).message === TLS_ONLY);
-  const reason = { code: 'MESH_ERR_INSTANCE_NOT_HEALTHY', message: '', lastProbe: TLS_ONLY };
+  const reason = {
+    code: 'MESH_ERR_INSTANCE_NOT_HEALTHY',
+    message: '',
+    diagnosis: diagnoseProbe(TLS_ONLY),
+  };
   expect(hintFor(reason, true).hint).toContain('Turn TLS off');
 });
