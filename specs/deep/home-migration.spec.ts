@@ -135,7 +135,12 @@ it(
       await previous(['env', 'set', 'echo', `LATER=${TEXT}`]);
       const expected = { V: BY_030, S: BY_030, LATER: TODAY };
       expect(await values()).toEqual(expected);
+      const refused = await today(['msg', 'ls'], { reject: false });
+      expect(refused.stderr).toContain('MESH_ERR_CONTROL_TOO_OLD');
+      await previous(['msg', 'ls']);
+
       await today(['upgrade']);
+      await today(['msg', 'ls']);
       await today(['restart', 'echo']);
       expect(await values()).toEqual(expected);
       await eventually(() => expect(versionOf(env.MESH_HOME)).toBe(2));

@@ -6,6 +6,9 @@ import { BODY_BYTES_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { everyCase } from '../../../machines/kernel/every-case.ts';
 import { systemClock } from '../../system/clock.system.ts';
+import { homePaths } from '../../system/home.ts';
+import { readHomeRecord } from '../../system/home-record.ts';
+import { controlError } from '../../system/socket/errors.ts';
 import { isListening } from '../../system/socket/is-listening.ts';
 import type { Operation, SocketApi } from '../../system/socket/operation.ts';
 import { connectSocket } from '../../system/socket/socket-client.ts';
@@ -51,6 +54,17 @@ export async function withPeerApi<Value>(
   }
 }
 
+/** A running mesh of 0.6.0 opens the store whenever it logs an event, and cannot once the store is converted. */
+async function refuseOlderMesh(home: string): Promise<void> {
+  const { release = '' } = readHomeRecord(home) ?? {};
+  if (/^0\.[1-6]\./.test(release) && (await isListening(homePaths(home).socket)))
+    throw controlError(
+      'MESH_ERR_CONTROL_TOO_OLD',
+      `The mesh in ${home} runs version ${release}, which could not read its messages after this command.`,
+      { hint: 'Run `mesh upgrade` first.' },
+    );
+}
+
 /**
  * Opens the API of a peer that is not running. It uses only the key and the store, and starts no
  * actors.
@@ -60,6 +74,7 @@ export async function openPeerApi(
   meshId: string,
 ): Promise<{ readonly api: PeerApi; close(): Promise<void> }> {
   const { openPeerStore } = await import('../store/peer-store.sqlite.ts');
+  await refuseOlderMesh(home);
   const paths = ensurePeerFolder(home);
   const own = await openOwnKeys(home, meshId);
   // A leftover WAL means that the last process was killed. After a clean exit, the integrity check

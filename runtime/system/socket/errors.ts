@@ -23,7 +23,8 @@ export const CONTROL_ERRORS = {
     explain:
       `A running mesh, or the \`mesh\` on a server, is older than ${OLDEST_RELEASE}, so this version can ` +
       'neither use it nor replace it without downtime. Once the old mesh is stopped, this version ' +
-      'opens its state directory, whichever release wrote it.',
+      'opens its state directory, whichever release wrote it. A gossip command is also refused beside a ' +
+      `mesh of ${OLDEST_RELEASE} that runs no peer, because it would convert that mesh's messages.`,
   },
   MESH_ERR_CONTROL_HOME_UNUSABLE: {
     hint: 'Make the state directory writable for this user, or choose another one with --home.',
