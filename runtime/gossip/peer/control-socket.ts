@@ -74,8 +74,8 @@ export async function openPeerApi(
   meshId: string,
 ): Promise<{ readonly api: PeerApi; close(): Promise<void> }> {
   const { openPeerStore } = await import('../store/peer-store.sqlite.ts');
-  await refuseOlderMesh(home);
   const paths = ensurePeerFolder(home);
+  await refuseOlderMesh(home);
   const own = await openOwnKeys(home, meshId);
   // A leftover WAL means that the last process was killed. After a clean exit, the integrity check
   // is skipped.
