@@ -21,7 +21,7 @@ export type ProbeCode = keyof typeof PROBE_TEXTS;
 export const REFUSAL_CODES = ['misfits', 'stranded', 'orphans', 'unkept'] as const;
 export type RefusalCode = (typeof REFUSAL_CODES)[number];
 
-export type DiagnosisCode = ProbeCode | RefusalCode | 'data_missing' | 'no_network';
+type DiagnosisCode = ProbeCode | RefusalCode | 'data_missing' | 'no_network';
 
 export interface Diagnosis {
   readonly code: DiagnosisCode;

@@ -122,7 +122,7 @@ const filterQuery = z.object({
 const readBody = z.strictObject({ row: z.int().min(0) });
 const ruleBody = z.strictObject({ who: name, rule: z.enum(['muted', 'blocked']).nullable() });
 
-export function createFeedApp(
+function createFeedApp(
   authenticator: Authenticator,
   source: FeedSource,
   pageDir: string,

@@ -57,7 +57,7 @@ export interface RelayAppOptions {
 const INBOX = '/inbox/:peer{[0-9a-f]{64}}';
 const LINES = { 'content-type': 'application/x-ndjson', 'cache-control': 'no-store' };
 
-export function createRelayApp(options: RelayAppOptions): Hono<Env> {
+function createRelayApp(options: RelayAppOptions): Hono<Env> {
   const { admission, store, counters, limits } = options;
   const app = new Hono<Env>();
   app.use(async (context, next) => {

@@ -8,7 +8,7 @@ import type { Address } from '../../../actors/workload/ports/process.ts';
  * The source address of connections into an image. Images that trust a reverse proxy on Docker's
  * bridge trust 172.16.0.0/12. Docker's own networks start at 172.17.0.0, so none is shadowed.
  */
-export const SOURCE_ADDRESSES = { '127.0.0.1': '172.16.255.1', '::1': 'fd00:ac10:ff::1' } as const;
+const SOURCE_ADDRESSES = { '127.0.0.1': '172.16.255.1', '::1': 'fd00:ac10:ff::1' } as const;
 const TABLE = 100;
 
 /**
