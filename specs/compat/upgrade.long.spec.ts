@@ -360,6 +360,8 @@ it(
       expect(troubles.filter(({ kind }) => kind === 'machine')).toMatchObject([{ text: notice }]);
     });
 
-    await expect(gamma.up(...joinArgs(), '--name', 'gamma')).rejects.toThrow(ABOUT_BETA);
+    const said = await gamma.said(...joinArgs(), '--name', 'gamma', '--json');
+    expect(said).toContain('MESH_ERR_MACHINE_VERSION');
+    expect(said).toMatch(ABOUT_BETA);
   },
 );
