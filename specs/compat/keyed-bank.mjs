@@ -66,12 +66,13 @@ const tree = await startTree(bank, {
 });
 
 process.on('disconnect', () => process.exit());
-process.on('message', async ({ id, method, args }) => {
+async function answer({ id, method, args }) {
   try {
     const result = await (method in tree.cluster ? tree.cluster : tree)[method](...args);
     process.send({ id, result });
   } catch ({ code, message }) {
     process.send({ id, error: { code, message } });
   }
-});
+}
+process.on('message', (call) => void answer(call));
 process.send({ id: 0 });

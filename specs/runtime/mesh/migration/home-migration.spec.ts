@@ -29,7 +29,7 @@ async function start({ paths }, count = Infinity) {
     () => writeHomeRecord(paths),
     () => migration.finish(),
   ];
-  for (const step of steps.slice(0, count)) await step();
+  for (const step of steps.slice(0, count)) await Promise.try(step);
 }
 
 const recordOf = ({ dir }) => JSON.parse(fs.readFileSync(dir.file('home.json'), 'utf8'));
