@@ -55,7 +55,8 @@ describe('ERROR_CATALOG', () => {
   });
 
   it('has every code that the docs mention', () => {
-    expect(unknownIn(documents)).toEqual([]);
+    // An upgrade step names the code that it removes.
+    expect(unknownIn(documents.filter((file) => file !== 'CHANGELOG.md'))).toEqual([]);
   });
 
   it('has no code that is never thrown', () => {

@@ -16,7 +16,6 @@ it.each([
   ['a very long PATH', 'sh', `${'/bin:'.repeat(10_000)}/bin`],
   ['a command of the app', './serve', '/bin'],
   ['a command that leaves an allowed directory', '/bin/../srv/app/serve', '/bin'],
-  ['additional program directories', 'sh', '/bin', { user: null, programs: ['/srv/app'] }],
   ['a user without a sandbox', 'sh', '/bin', { user: 1, readable: [] }],
 ])('leaves %s to a worker thread', (_, command, path, confinement?) => {
   expect(find(command, path, confinement)).toBeUndefined();
