@@ -365,3 +365,31 @@ it(
     expect(said).toMatch(ABOUT_BETA);
   },
 );
+
+it(
+  'starts servers of 0.5.0 that were all stopped, although etcd has an old key',
+  NEEDS_SERVERS,
+  async () => {
+    await using lab = openLab(2);
+    const [alpha, beta] = lab.machines;
+    const tooOld = checkOut(TOO_OLD, join(lab.folder, 'too-old'));
+    for (const server of lab.machines) server.use(tooOld);
+    await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
+    await beta.up(...alpha.mesh('invite').trim().split(' ').slice(1), '--name', 'beta');
+
+    // Without the etcd on alpha, nothing removes the key of beta.
+    for (const server of lab.machines) {
+      server.kill('main.ts');
+      server.kill('etcd');
+      server.use(ROOT);
+    }
+    await beta.up('up');
+    await alpha.up('up');
+    await eventually(() =>
+      expect(serversOn(alpha)).toMatchObject([
+        { name: 'alpha', state: 'alive', problems: [] },
+        { name: 'beta', state: 'alive', problems: [] },
+      ]),
+    );
+  },
+);

@@ -1,4 +1,5 @@
 /** Keeps a server from starting beside servers whose version is too old. */
+import { setTimeout as pause } from 'node:timers/promises';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import { isTooOld } from '../../system/oldest-release.ts';
@@ -14,11 +15,26 @@ interface ServerInfo {
   readonly version: string;
 }
 
+/** Longer than a lease, including the time that a restarted etcd adds to it. */
+const STALE_KEY_MS = 15_000;
+const POLL_MS = 250;
+
 /**
  * Rejects with MESH_ERR_MACHINE_VERSION if another running server is too old. Without a quorum it
  * resolves, because apps must be able to start while etcd is down.
  */
 export async function refuseOlderServers(identity: ServerIdentity, etcd: EtcdClient) {
+  // A server that was upgraded without a quorum has its old key until it registers again.
+  const deadlineMs = performance.now() + STALE_KEY_MS;
+  for (; ; await pause(POLL_MS)) {
+    const problems = await findOlderServers(identity, etcd);
+    if (problems.length === 0) return;
+    if (performance.now() > deadlineMs)
+      throw serverError('MESH_ERR_MACHINE_VERSION', problems.join(' '));
+  }
+}
+
+async function findOlderServers(identity: ServerIdentity, etcd: EtcdClient): Promise<string[]> {
   const { mesh, name: own } = identity.settings;
   const prefix = `/mesh/${mesh}/here/`;
   const { records } = await withQuorum(() => etcd.read(prefix)).catch((error: unknown) => {
@@ -34,5 +50,5 @@ export async function refuseOlderServers(identity: ServerIdentity, etcd: EtcdCli
     // The key of a stopped server remains until its lease expires, and etcd renews leases when it starts.
     if ((await whyUnreachable(address)) === undefined) problems.push(formatTooOld(name, version));
   }
-  if (problems.length > 0) throw serverError('MESH_ERR_MACHINE_VERSION', problems.join(' '));
+  return problems;
 }
