@@ -203,7 +203,7 @@ it(
 );
 
 it(
-  'a peer of 0.5.0 is named in the status until it upgrades, and only its group changes are ignored',
+  'a peer of 0.5.0 is named in the status until it upgrades, and only its group changes other than a leave are ignored',
   needs('an earlier release'),
   async () => {
     await using at = await network({ relay: 'current', ann: 'current', bob: RELEASE_050 });
@@ -221,6 +221,15 @@ it(
     });
     expect(await at.mesh('ann', 'peer', 'status')).toMatch(/^upgrade +bob .*0\.6\.0/m);
     expect((await at.command('ann', 'group', 'join', 'ops')).stderr).toContain('mesh peer status');
+
+    const membersOfDev = async () =>
+      (await at.api('ann').info()).groups.find(({ name }) => name === 'dev').members;
+    await at.mesh('ann', 'group', 'create', 'dev');
+    await at.mesh('ann', 'group', 'invite', 'dev', 'bob');
+    await eventually(async () => void (await at.api('bob').group({ name: 'dev', change: 'join' })));
+    expect(await membersOfDev()).toMatchObject([{ name: 'bob' }]);
+    await at.mesh('bob', 'group', 'leave', 'dev');
+    await eventually(async () => expect(await membersOfDev()).toEqual([]));
 
     await at.upgrade('bob');
     await eventually(async () =>

@@ -34,8 +34,10 @@ export async function importGroupFiles(parts: GroupParts): Promise<void> {
 
 async function logsWithFiles(parts: GroupParts): Promise<GroupLog[]> {
   const stored: readonly StoredLog[] = await parts.store.groupLogs();
-  const keyFiles = readdirSync(parts.paths.groups).filter((file) => file.endsWith('.key'));
-  const listed = new Set(keyFiles.map((file) => file.slice(0, -'.key'.length)));
+  const keyFiles = readdirSync(parts.paths.groups, { withFileTypes: true }).filter(
+    (entry) => entry.name.endsWith('.key') && !entry.isDirectory(),
+  );
+  const listed = new Set(keyFiles.map(({ name }) => name.slice(0, -'.key'.length)));
   const logs = new Map(stored.map((log) => [log.id, log]));
 
   for (const name of listed.union(new Set(stored.map((log) => log.name)))) {

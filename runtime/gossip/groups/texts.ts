@@ -1,6 +1,6 @@
 /**
  * The `group/1` texts of other peers. A text is the invitation that users see, and the only group message that
- * is repeated until it arrives. It changes no group by itself.
+ * is repeated until it arrives. Only the leave of a peer before 0.6.0 changes a group by itself.
  */
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
 import { invitationIn, type Invitation } from '../peer/groups.ts';

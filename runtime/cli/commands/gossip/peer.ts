@@ -166,8 +166,8 @@ function formatStatus(
     ]),
     ...(status.outdatedPeers ?? []).map((peer, index): [string, string] => [
       index === 0 ? 'upgrade' : '',
-      `${peerName(peer.peerId, peer.name)} runs a release before 0.6.0, so its group changes are ignored. ` +
-        'Upgrade that peer to 0.6.0 or later, and repeat its invitations and exclusions.',
+      `${peerName(peer.peerId, peer.name)} runs a release before 0.6.0, so its invitations, exclusions and keys are ignored. ` +
+        'Upgrade that peer to 0.6.0 or later, and repeat them there.',
     ]),
     ...formatCounts('did', status.tallies),
     ...formatCounts('refused', status.refusals),

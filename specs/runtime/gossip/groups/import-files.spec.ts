@@ -8,7 +8,7 @@
  * @module-tag slow
  */
 import { execFileSync } from 'node:child_process';
-import { chmodSync, existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, it } from 'vitest';
@@ -142,6 +142,7 @@ describe('importGroupFiles', () => {
     const { groups } = peerPaths(folder.file('ann'));
     chmodSync(join(groups, 'ops.key'), 0o644);
     writeFileSync(join(groups, 'chess.key'), 'broken');
+    mkdirSync(join(groups, 'junk.key'));
     expect(await opened(folder.file('ann'))).toEqual(WHOLE);
     expect(existsSync(`${groups}.v5/chess.key`)).toBe(true);
   });
