@@ -171,11 +171,10 @@ async function serveOnce(
 ): Promise<ExitCode | Replacement> {
   const edge = { ...options.mesh.edge, ...(sockets.length > 0 && { sockets }) };
   if (sockets.length === 0) await checkAddresses(options.mesh, freeByMs).catch(throwWithPort);
-  const mesh = await startMesh({
-    ...options.mesh,
-    edge,
-    ...(drained && { predecessorDrained: drained }),
-  }).catch(throwWithPort);
+  const settings = { ...options.mesh, edge, ...(drained && { predecessorDrained: drained }) };
+  const mesh = await startMesh(settings, undefined, options.predecessor?.replaced).catch(
+    throwWithPort,
+  );
   using _memory = releaseMemoryWhenIdle(() => CPU_PER_INSTANCE * instancesIn(mesh.tree));
   try {
     const ended = await serveMesh(mesh, options, signals);

@@ -1,13 +1,15 @@
 /** The migration of a state directory, on servers that share etcd and in a live upgrade from the previous release. */
 import { randomUUID } from 'node:crypto';
-import { chmodSync, readFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { chmodSync, readFileSync, rmSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
+import { runningPeer } from '../../runtime/gossip/peer/control-socket.ts';
 import { HomeMigration } from '../../runtime/mesh/migration/home-migration.ts';
 import { EtcdClient } from '../../runtime/system/etcd/etcd-client.ts';
 import { EtcdControlPlane } from '../../runtime/workload/fabric/control-plane.etcd.ts';
-import { startMesh } from '../../runtime/mesh/mesh.ts';
 import { PREVIOUS_RELEASE, ROOT, checkOut } from '../compat/releases.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { minimalEnv } from '../support/run-folder.ts';
@@ -77,24 +79,13 @@ describe('HomeMigration on several servers', needs('etcd'), () => {
 
 const versionOf = (home) => JSON.parse(readFileSync(join(home, 'home.json'), 'utf8')).version;
 
-it('raises the version only once the previous runtime cannot serve again', async () => {
-  await using home = oldHome();
-  home.usedBy('0.6.0');
-  const drained = Promise.withResolvers();
-  const options = { home: home.dir.path, port: 0, nodes: 1, predecessorDrained: drained.promise };
-  await using _mesh = await startMesh(options);
-  expect(versionOf(home.dir.path)).toBe(1);
-  drained.resolve();
-  await eventually(() => expect(versionOf(home.dir.path)).toBe(2));
-});
-
 const ECHO = `require('http').createServer((request, response) => {
   const { V, S, LATER, MESH_SERVICE_DB } = process.env;
   response.end(JSON.stringify({ V, S, LATER }).replaceAll(MESH_SERVICE_DB, 'db:1'));
 }).listen(process.env.PORT, '127.0.0.1');`;
 
 it(
-  'gives an app the values that it had with 0.3.0 and 0.6.0, after a live upgrade and a restore',
+  'gives an app the values that it had with 0.3.0 and 0.6.0, after a failed upgrade, a live upgrade and a restore',
   needs('git', 'an earlier release', 'restic'),
   async () => {
     using dir = scratch();
@@ -115,8 +106,10 @@ it(
     const today = commandOf(ROOT);
     const port = String(await freePort());
     const values = async () => (await fetch(`http://127.0.0.1:${port}/echo/`)).json();
-    async function up(command) {
-      const child = command(['up', '--port', port, '--nodes', '1'], { reject: false });
+    const relay = ['--relay', `http://127.0.0.1:${await freePort()}`];
+    const expected = { V: BY_030, S: BY_030, LATER: TODAY };
+    async function up(command, ...more) {
+      const child = command(['up', '--port', port, '--nodes', '1', ...more], { reject: false });
       await eventually(() => command(['ps']));
       return { [Symbol.asyncDispose]: async () => void (child.kill(), await child) };
     }
@@ -133,14 +126,29 @@ it(
     {
       await using _running = await up(previous);
       await previous(['env', 'set', 'echo', `LATER=${TEXT}`]);
-      const expected = { V: BY_030, S: BY_030, LATER: TODAY };
       expect(await values()).toEqual(expected);
-      const refused = await today(['msg', 'ls'], { reject: false });
-      expect(refused.stderr).toContain('MESH_ERR_CONTROL_TOO_OLD');
+      for (const args of [
+        ['msg', 'ls'],
+        ['peer', 'start', ...relay],
+      ])
+        await expect(today(args)).rejects.toThrow('MESH_ERR_CONTROL_TOO_OLD');
+    }
+    {
+      await using _running = await up(previous, ...relay);
+      const keys = () => readFileSync(dir.file('home/hidden-keys.json'), 'utf8');
+      const before = keys();
+      // The new runtime fails at its last step, and the previous one serves again, with its peer.
+      await using stranger = createServer().listen(0, '127.0.0.1');
+      await once(stranger, 'listening');
+      put(dir.path, { 'mesh.toml': `admin_port = ${stranger.address().port}` });
+      await expect(today(['upgrade'])).rejects.toThrow('MESH_ERR_CLI_UPGRADE');
+      await eventually(async () => expect(await values()).toEqual(expected));
       await previous(['msg', 'ls']);
+      expect([versionOf(env.MESH_HOME), keys()]).toEqual([1, before]);
 
+      rmSync(dir.file('mesh.toml'));
       await today(['upgrade']);
-      await today(['msg', 'ls']);
+      await eventually(async () => expect(await runningPeer(env.MESH_HOME)).toBeDefined());
       await today(['restart', 'echo']);
       expect(await values()).toEqual(expected);
       await eventually(() => expect(versionOf(env.MESH_HOME)).toBe(2));

@@ -6,15 +6,13 @@ import { BODY_BYTES_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { everyCase } from '../../../machines/kernel/every-case.ts';
 import { systemClock } from '../../system/clock.system.ts';
-import { homePaths } from '../../system/home.ts';
-import { readHomeRecord } from '../../system/home-record.ts';
-import { controlError } from '../../system/socket/errors.ts';
 import { isListening } from '../../system/socket/is-listening.ts';
 import type { Operation, SocketApi } from '../../system/socket/operation.ts';
 import { connectSocket } from '../../system/socket/socket-client.ts';
 import { peerError } from '../errors.ts';
 import { importGroupFiles } from '../groups/import-files.ts';
 import { MESSAGES_MAX } from './find.ts';
+import { refuseOlderMesh } from './older-mesh.ts';
 import { createPeerApi, groupPartsOf } from './peer-api.ts';
 import type { GroupRequest, PeerApi, RunningPeer } from './peer-control.ts';
 import { peerPaths, ensurePeerFolder, openOwnKeys } from './peer-home.ts';
@@ -52,17 +50,6 @@ export async function withPeerApi<Value>(
       await opened.close();
     }
   }
-}
-
-/** A running mesh of 0.6.0 opens the store whenever it logs an event, and cannot once the store is converted. */
-async function refuseOlderMesh(home: string): Promise<void> {
-  const { release = '' } = readHomeRecord(home) ?? {};
-  if (/^0\.[1-6]\./.test(release) && (await isListening(homePaths(home).socket)))
-    throw controlError(
-      'MESH_ERR_CONTROL_TOO_OLD',
-      `The mesh in ${home} runs version ${release}, which could not read its messages after this command.`,
-      { hint: 'Run `mesh upgrade` first.' },
-    );
 }
 
 /**

@@ -27,6 +27,7 @@ import { SyncFlows } from '../sync-flow.ts';
 import { catchUpAfterRestore } from './after-restore.ts';
 import { withCheckedArguments } from './arguments.ts';
 import { PEER_API } from './control-socket.ts';
+import { refuseOlderMesh } from './older-mesh.ts';
 import { gapProtocol } from './gaps.ts';
 import { acceptedBy, isAcceptance } from './invitations.ts';
 import { createPeerApi, groupPartsOf } from './peer-api.ts';
@@ -99,6 +100,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
   if (typeof home !== 'string') throw peerError('MESH_ERR_PEER_HOME', '`home` must be a path.');
   const clock = new PeerClock(wallClock);
   const paths = ensurePeerFolder(home);
+  await refuseOlderMesh(home);
   const own = await openOwnKeys(home, options.meshId ?? MESH_ID_DEFAULT);
   const urls = [options.relay].flat().map(String);
   const warn = (what: string, error: unknown): void =>

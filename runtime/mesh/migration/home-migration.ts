@@ -25,21 +25,25 @@ function renewPackages({ repo }: HomePaths): void {
 }
 
 export class HomeMigration {
+  /** False if the directory already has today's version. */
+  readonly isNeeded: boolean;
   readonly #paths: HomePaths;
   #pending: Escaping | undefined;
 
-  private constructor(paths: HomePaths) {
+  private constructor(paths: HomePaths, isNeeded: boolean) {
+    this.isNeeded = isNeeded;
     this.#paths = paths;
   }
 
   /** Call this before the repository, the fabric and the hidden keys are opened. */
   static async begin(paths: HomePaths): Promise<HomeMigration> {
     const record = readHomeRecord(paths.home);
-    if (record?.version !== HOME_VERSION) {
+    const isNeeded = record?.version !== HOME_VERSION;
+    if (isNeeded) {
       await listOldValues(paths, record?.release);
       renewPackages(paths);
     }
-    return new HomeMigration(paths);
+    return new HomeMigration(paths, isNeeded);
   }
 
   /** Call this once the fabric has caught up with the other servers. */
