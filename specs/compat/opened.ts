@@ -87,6 +87,9 @@ export async function opened(archive, { stamp = 'work/ps.json', afterMs = 60_000
         for (const one of ['xstate', 'pg'])
           fs.symlinkSync(join(ROOT, 'node_modules', one), join(cwd, 'node_modules', one));
       }
+      // The program takes the upgrade step for `held` and `setAside`.
+      const source = fs.readFileSync(place(name), 'utf8');
+      fs.writeFileSync(place(name), source.replaceAll(/\.(held|setAside)\b/g, '.suspended'));
       const all = ['--no-warnings', place(name), ...args];
       return (await execa(process.execPath, all, { env, cwd })).stdout;
     },

@@ -190,12 +190,6 @@ function specsOfState(release: string): void {
 
   it('has a pool, and suspended actors that resume when they fit', needs('faketime'), async () => {
     await using state = await open();
-    // The stored program takes the upgrade step for `held` and `setAside`.
-    const program = state.place('durable/suspended.mjs');
-    writeFileSync(
-      program,
-      readFileSync(program, 'utf8').replaceAll(/\.(held|setAside)\b/g, '.suspended'),
-    );
     expect(JSON.parse(await state.program('durable/suspended.mjs', 'look'))).toEqual({
       pool: [['pool/a'], ['pool/b']],
       single: ['MESH_ERR_JOURNAL_SNAPSHOT_HELD', ['single']],

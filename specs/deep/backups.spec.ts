@@ -76,7 +76,7 @@ describe('a backup', needs('restic'), () => {
     const access = { target: world.file('vault'), variables };
     await mesh.backup(access);
     const [home, backup] = [world.file('new'), await findBackup(access)];
-    expect(backup.format).toBe(2);
+    expect(backup.format).toBe(3);
     mkdirSync(home, { mode: 0o700 });
     await restoreMesh({ home, access, backup }, {});
     const { size, blocks } = statSync(`${home}/data/hello/${name}`);

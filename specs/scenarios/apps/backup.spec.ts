@@ -168,7 +168,7 @@ describe('a backup', need, () => {
         '--no-cache',
         'tag',
         '--set',
-        'mycelium-mesh,format=3,fabric=1,release=9.0.0',
+        'mycelium-mesh,format=99,fabric=1,release=9.0.0',
       ],
       { env: { RESTIC_PASSWORD: PASSPHRASE } },
     );
