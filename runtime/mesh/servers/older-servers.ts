@@ -1,6 +1,7 @@
 /** Keeps a server from starting beside servers whose version is too old. */
-import { setTimeout as pause } from 'node:timers/promises';
+import { pause } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import { isTooOld } from '../../system/oldest-release.ts';
 import { serverError } from './errors.ts';
@@ -25,11 +26,11 @@ const POLL_MS = 250;
  */
 export async function refuseOlderServers(identity: ServerIdentity, etcd: EtcdClient) {
   // A server that was upgraded without a quorum has its old key until it registers again.
-  const deadlineMs = performance.now() + STALE_KEY_MS;
-  for (; ; await pause(POLL_MS)) {
+  const deadlineMs = systemClock.monotonicNow() + STALE_KEY_MS;
+  for (; ; await pause(systemClock, POLL_MS)) {
     const problems = await findOlderServers(identity, etcd);
     if (problems.length === 0) return;
-    if (performance.now() > deadlineMs)
+    if (systemClock.monotonicNow() > deadlineMs)
       throw serverError('MESH_ERR_MACHINE_VERSION', problems.join(' '));
   }
 }
