@@ -99,7 +99,7 @@ async function readFiles(parts: GroupParts, name: string): Promise<GroupList> {
   return { secrets, members, excluded: keysIn('excluded') ?? [] };
 }
 
-/** Without a list, whoever sent or received a message with one of the keys is a member. */
+/** Without a list, every peer that sent or received a message with one of the keys is a member. */
 async function usersOf(parts: GroupParts, secrets: readonly string[]): Promise<string[]> {
   const ids = new Set<string>();
   for await (const { envelope } of sealedMessages(parts, 'group'))
