@@ -56,8 +56,9 @@ export interface StartTreeOptions extends Omit<
   readonly tracing?: boolean;
   /**
    * Checks the tree and its machines against the stored actors first, and rejects with
-   * MESH_ERR_CLUSTER_RELEASE_REFUSED if they cannot continue. A deployment with `mesh` always
-   * checks. Default: `false`.
+   * MESH_ERR_CLUSTER_RELEASE_REFUSED if this release would lose, suspend or misread them. To let one
+   * release pass, set the environment variable `MESH_ACCEPT`. `false` skips the check, except in a
+   * deployment with `mesh`. Default: `true`.
    */
   readonly checkRelease?: boolean;
   /**
