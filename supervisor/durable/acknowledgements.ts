@@ -6,7 +6,10 @@ import { journalError } from './errors.ts';
 
 /** Options for `sendDurably`. */
 export interface SendDurably {
-  /** An idempotency key. Events with the same ID are applied only once. */
+  /**
+   * An idempotency key. Events with the same ID are applied only once. An event is refused if its ID
+   * belongs to an event of another type.
+   */
   readonly id?: string;
   /** How long to wait for the commit, in milliseconds. Default: 5000. */
   readonly timeoutMs?: number;
@@ -187,6 +190,10 @@ export class Acknowledgements {
 
 const keyOf = ({ path, id }: AwaitedEvent): string => `${path}//${id}`;
 
+/** The `details.reason` of an event that has the ID of another event, and so is not a retry. */
+export const ID_REUSED = 'id_reused';
+export const ID_REUSED_CAUSE = 'its id belongs to an event of another type';
+
 const NOT_RUNNING = 'Check its status with `whichChildren`, and send the event again once it runs.';
 
 /** A `details.reason` that is missing here already reads as a sentence. */
@@ -208,6 +215,7 @@ const CAUSES: Readonly<Record<string, string>> = {
   not_durable: 'the actor is not durable',
   in_thread: 'the actor runs in a thread, so it is not durable',
   no_journal: 'the tree has no journal',
+  [ID_REUSED]: ID_REUSED_CAUSE,
 };
 
 const HINTS: Readonly<Record<string, string>> = {
@@ -233,6 +241,7 @@ const HINTS: Readonly<Record<string, string>> = {
   no_journal: 'Pass `journal` to `startTree`, or use `send`.',
   id_is_not_a_string: 'Pass a string as `id`.',
   id_is_reserved: 'Use another `id`, such as a UUID.',
+  [ID_REUSED]: 'Give each event its own `id`, such as `refund:42` beside `payment:42`.',
   until_is_not_stored_or_applied: "Set `until` to 'stored' or 'applied'.",
   client_cannot_wait_until_applied: 'Remove `until` or `client`.',
   client_needs_a_keyed_actor_in_postgres: 'Check the path and the journal, or remove `client`.',

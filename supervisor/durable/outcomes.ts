@@ -7,7 +7,8 @@ import type { EventObject } from 'xstate';
 import { CodedError, codeOf, errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { AskOptions } from '../delivery/asks.ts';
 import type { TreeScope } from '../supervisor.ts';
-import type { DurableReceipt } from './acknowledgements.ts';
+import { ID_REUSED, ID_REUSED_CAUSE, type DurableReceipt } from './acknowledgements.ts';
+import { refusalOf } from './outbox.ts';
 import { fromPlainJson, plainJsonOf } from './plain-json.ts';
 import type { JournalEntry } from './journal.ts';
 import type { LossPolicy } from './stored-errors.ts';
@@ -44,9 +45,6 @@ export function typeHashesById(
     source?.ids.forEach((id, at) => hashes.set(id, source.typeHashes?.[at] ?? 0));
   return hashes;
 }
-
-/** Why an `ask` fails if its ID was reused. */
-export const ID_REUSED = 'its id belongs to an event of another type';
 
 function outcomeTextIn(entries: Iterable<string>, id: string): string | undefined {
   const prefix = `${MARK}${JSON.stringify(id)}\0`;
@@ -95,7 +93,7 @@ export function askOnce(
     if (persistence?.outcomeOf(path, id) === undefined && !(await send(asked)).isDuplicate) return;
 
     if (persistence?.checkReuse(path, id, event.type))
-      return asks.fail(address, 'INVALID', ID_REUSED);
+      return asks.fail(address, 'INVALID', ID_REUSED_CAUSE);
     const outcome = persistence?.outcomeOf(path, id);
     if (outcome && outcome !== true) asks.resolve(address, outcome);
     else if (outcome !== undefined)
@@ -107,6 +105,7 @@ export function askOnce(
     attempt(asked, address).catch((error: unknown) => {
       const code = codeOf(error);
       if (code === 'MESH_ERR_JOURNAL_EVENT_TIMED_OUT') return;
+      if (refusalOf(error) === ID_REUSED) return asks.fail(address, 'INVALID', ID_REUSED_CAUSE);
       const by = code === 'MESH_ERR_JOURNAL_EVENT_REFUSED' ? 'UNREACHABLE' : 'UNANSWERED';
       asks.fail(address, by, errorMessage(error).replace(/\.$/, ''), {
         message: '',

@@ -5,7 +5,13 @@
 import type { EventObject } from 'xstate';
 import { withTimeout, type TimerId } from '../../machines/kernel/clock.ts';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
-import { timedOut, type DurableReceipt, type SqlClient } from '../durable/acknowledgements.ts';
+import {
+  ID_REUSED,
+  eventRefused,
+  timedOut,
+  type DurableReceipt,
+  type SqlClient,
+} from '../durable/acknowledgements.ts';
 import { journalError } from '../durable/errors.ts';
 import { eventJsonOf } from '../durable/plain-json.ts';
 import type { LossPolicy } from '../durable/stored-errors.ts';
@@ -33,8 +39,8 @@ export interface OutgoingMessage extends PostedMessage {
   deadlineMs: number;
   /** Set for a request whose caller waits in this process. */
   readonly replyTo?: string | undefined;
-  /** Called before `resolve` if the ID belongs to an event of another type. */
-  readonly onReuse?: (() => void) | undefined;
+  /** Handles an ID that belongs to an event of another type. By default, the message is rejected. */
+  onReuse?(): void;
   resolve(receipt: DurableReceipt): void;
   reject(error: CodedError): void;
 }
@@ -105,16 +111,13 @@ export class SendQueue {
     const admission = (this.#admissions.get(client) ?? Promise.resolve()).then(admit, admit);
     this.#admissions.set(client, admission);
 
+    // Only the duplicate of a client that may not read IDs needs another connection.
+    const readReuse = async () => (isLate ? [] : store.reusedIds([message]));
     const post = async (): Promise<DurableReceipt> => {
       if (!(await admission)) throw mailboxFull(message);
       const { isDuplicate, isReused } = await store.postWith!(transaction, message);
-      if (isReused) message.onReuse?.();
-      // Only a warning depends on this check, so its failure is ignored.
-      else if (isReused === undefined)
-        store.reusedIds([message]).then(
-          (reused) => reused.length > 0 && message.onReuse?.(),
-          () => {},
-        );
+      if (isReused ?? (await this.#loop.retry('Reading event ids', readReuse)).length > 0)
+        throw eventRefused(message.path, ID_REUSED);
       return { isDuplicate };
     };
 
@@ -125,11 +128,11 @@ export class SendQueue {
     else this.#timeOut(message);
   }
 
-  async #checkReuse(duplicates: readonly OutgoingMessage[]): Promise<void> {
-    if (!duplicates.some(({ onReuse }) => onReuse)) return;
-    const { store } = this.#scope;
-    for (const at of await this.#loop.retry('Reading event ids', () => store.reusedIds(duplicates)))
-      duplicates[at]?.onReuse?.();
+  /** Returns the duplicates whose ID belongs to an event of another type. */
+  async #reusedAmong(duplicates: readonly OutgoingMessage[]): Promise<Set<OutgoingMessage>> {
+    const read = () => this.#scope.store.reusedIds(duplicates);
+    const indexes = await this.#loop.retry('Reading event ids', read);
+    return new Set(indexes.map((at) => duplicates[at] as OutgoingMessage));
   }
 
   async drained(): Promise<void> {
@@ -163,13 +166,14 @@ export class SendQueue {
       return 0;
     }
 
-    const duplicates = new Set(known);
-    if (duplicates.size + repeated.length > 0)
-      await this.#checkReuse([...unique.filter((_, at) => duplicates.has(at)), ...repeated]);
+    const duplicates = new Set([...known.map((at) => unique[at] as OutgoingMessage), ...repeated]);
+    const reused = duplicates.size > 0 ? await this.#reusedAmong([...duplicates]) : duplicates;
 
     this.#remove(batch);
-    unique.forEach((message, at) => message.resolve({ isDuplicate: duplicates.has(at) }));
-    for (const message of repeated) message.resolve({ isDuplicate: true });
+    for (const message of admitted)
+      if (!reused.has(message)) message.resolve({ isDuplicate: duplicates.has(message) });
+      else if (message.onReuse) message.onReuse();
+      else message.reject(eventRefused(message.path, ID_REUSED));
     this.#scope.posted(unique);
     return 0;
   }

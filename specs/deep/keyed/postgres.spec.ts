@@ -531,7 +531,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       expect(await itemsOf(tree, ORDER)).toEqual(['COMMIT']);
     });
 
-    it('saves receipts, and warns about a reused id, a missing BEGIN and dead letters', async () => {
+    it('saves receipts, refuses a reused id, and warns about a missing BEGIN and dead letters', async () => {
       const lines = [];
       const tree = await startTree(shopOf({ others: [{ id: 'plain', logic: orderOf() }] }), {
         journal: postgresJournal({ url: server.url, schema, leaseMs: HOUR }),
@@ -544,8 +544,11 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
 
       await client.query('BEGIN');
       for (const id of ['a', 'b']) await send('wait', id, { client });
-      await send('close', 'a', { client });
+      const reused = { details: { reason: 'id_reused' } };
+      await expect(send('close', 'a', { client })).rejects.toMatchObject(reused);
       await client.query('COMMIT');
+      const other = await start({ owns: false });
+      await expect(other.sendDurably(ORDER, add(1), { id: 'a' })).rejects.toMatchObject(reused);
       expect(await send('wait', 'a', { until: 'applied' })).toMatchObject({ isHandled: true });
       expect(await send('wait', 'b', { until: 'applied' })).toMatchObject({ isHandled: false });
 
@@ -554,7 +557,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       await tree.cluster.delete(ORDER);
       tree.send('shop/plain', { type: 'tell', to: 'shop/order/a\0b', item: 1 });
       await until(async () => (await tree.cluster.deadLetters('shop/order')).length === 2);
-      for (const line of [/close.*"a"/, /work.*BEGIN/, /work.*dead letter/])
+      for (const line of [/work.*BEGIN/, /work.*dead letter/])
         expect(lines).toContainEqual(expect.stringMatching(line));
     });
 

@@ -29,7 +29,7 @@ describe.each(['shop/order/1', 'shop/one'])('a call to %s', (path) => {
     expect(await itemsOf(tree, path)).toEqual([]);
   });
 
-  it('warns about an unknown option and a reused id, but not about a retry', async () => {
+  it('warns about an unknown option', async () => {
     const lines = [];
     await using tree = await startTestTree(spec, {
       logger: ({ level, message }) => level === 'warn' && lines.push(message),
@@ -37,13 +37,7 @@ describe.each(['shop/order/1', 'shop/one'])('a call to %s', (path) => {
     for (const item of [1, 2])
       await tree.sendDurably(path, add(item), { id: 'a', clientId: 'web' });
 
-    expect(await tree.sendDurably(path, { type: 'close' }, { id: 'a' })).toEqual({
-      isDuplicate: true,
-    });
-    expect(lines).toEqual([
-      expect.stringContaining('clientId'),
-      expect.stringMatching(/close.*"a"/),
-    ]);
+    expect(lines).toEqual([expect.stringContaining('clientId')]);
     expect(await itemsOf(tree, path)).toEqual([1]);
   });
 });

@@ -47,7 +47,7 @@ describe('SendQueue', () => {
       batches.push(messages.map(({ id }) => id)),
       [1]
     );
-    const store = { post, backlog: async () => [] };
+    const store = { post, backlog: async () => [], reusedIds: async () => [] };
     const outbox = new SendQueue({
       kinds: [{ capacity: 0 }],
       store,
