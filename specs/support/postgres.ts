@@ -70,6 +70,7 @@ export async function startPostgres({
     url: `postgres://mesh@${host}:${port}/postgres`,
     port,
     pid: () => Number.parseInt(readFileSync(pidFile, 'utf8')),
+    log: () => readFileSync(folder.file('log'), 'utf8'),
     crash,
     /** Continues from its disk. */
     start,

@@ -35,12 +35,12 @@ describe('a server with a self-signed certificate', needs('postgres', 'openssl')
   });
   afterAll(() => stack.disposeAsync());
 
-  it('accepts sslmode=require with one warning, and loses all connections of an idle process', async () => {
+  it('encrypts with sslmode=no-verify, and loses all connections of an idle process', async () => {
     using emitWarning = vi.spyOn(process, 'emitWarning');
     const logger = vi.fn();
     const admin = stack.adopt(new pg.Pool({ connectionString: server.url }), () => admin.end());
     const sql = `SELECT DISTINCT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name = 'mycelium'`;
-    const tree = stack.adopt(await start(`${server.url}?sslmode=require`, 500, logger), () =>
+    const tree = stack.adopt(await start(`${server.url}?sslmode=no-verify`, 500, logger), () =>
       tree.stop(),
     );
     await itemsOf(tree, 'shop/order/1');
@@ -49,11 +49,15 @@ describe('a server with a self-signed certificate', needs('postgres', 'openssl')
     await until(async () => (await admin.query(sql)).rows.length === 0);
     expect(await itemsOf(tree, 'shop/order/1')).toEqual([]);
     const warnings = logger.mock.calls.flat().filter(({ level }) => level === 'warn');
-    expect(warnings).toMatchObject([{ message: expect.stringContaining('not verified') }]);
+    expect(warnings).toEqual([]);
     expect(emitWarning).not.toHaveBeenCalled();
   });
 
   it.each([
+    ['sslrootcert', (url) => `${url}?sslmode=require`],
+    ['sslmode=no-verify', (url) => `${url}?sslmode=require`],
+    ['require_auth', (url) => `${url}?require_auth=scram-sha-256`],
+    ['PGSSLKEY', (url) => `${url}?sslcert=${folder.file('own.pem')}`],
     ['sslrootcert', (url) => `${url}?sslmode=verify-full`],
     ['sslrootcert', (url) => `${url}?sslmode=require&sslrootcert=${folder.file('other.pem')}`],
     ['host name', (url) => `${url}?sslmode=verify-full&sslrootcert=${folder.file('own.pem')}`],

@@ -41,7 +41,6 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
   const stack = new AsyncDisposableStack();
   const urls = {} as Record<Server, string>;
   let folder;
-  let connections = 0;
 
   function issueCertificates() {
     const openssl = (line: string) => {
@@ -112,9 +111,8 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
     HOME: folder.file(home),
     ...Object.fromEntries(Object.entries(env).map(([name, value]) => [name, inFolder(value)])),
   });
-  // A process remembers what it has verified for each URL.
   const urlOf = (server: Server, { url }: Setup) =>
-    inFolder(`${urls[server]}?application_name=${connections++}${url ? `&${url}` : ''}`);
+    inFolder(`${urls[server]}?application_name=spec${url ? `&${url}` : ''}`);
 
   async function serversThat(accepts: (server: Server) => Promise<boolean>) {
     const verdicts = await Promise.all(SERVERS.map(accepts));
@@ -127,10 +125,10 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
       return !(await execa(psql, ['-Xc', 'SELECT', urlOf(server, setup)], options)).failed;
     });
 
-  async function connects(url: string, logger = () => {}) {
+  async function connects(url: string) {
     let opened;
     try {
-      opened = await connectTo(url, 'mesh', { acceptsStandby: true, logger });
+      opened = await connectTo(url, 'mesh', { acceptsStandby: true });
       return await opened.query('SELECT').then(() => true);
     } catch (error) {
       // Any other error is a fault of the code.
@@ -149,18 +147,10 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
 
   const CA = { PGSSLROOTCERT: './private.pem' };
   const REQUIRE = 'sslmode=require';
+  const FULL = 'sslmode=verify-full';
 
   it.each<Setup>([
-    { url: REQUIRE },
-    { url: REQUIRE, env: CA },
-    { url: REQUIRE, home: 'ca' },
-    { url: REQUIRE, home: 'ca', env: { PGSSLROOTCERT: '' } },
-    { url: REQUIRE, home: 'public', env: CA },
-    { url: REQUIRE, env: { PGSSLROOTCERT: './both.pem' } },
-    { url: REQUIRE, env: { PGSSLROOTCERT: './impostor.pem' } },
-    { url: REQUIRE, env: { PGSSLROOTCERT: './empty' } },
-    { url: REQUIRE, env: { PGSSLROOTCERT: './crls' } },
-    { url: REQUIRE, env: { ...CA, PGSSLMODE: 'disable' } },
+    { url: `${REQUIRE}&uselibpqcompat=true` },
     { url: `${REQUIRE}&uselibpqcompat=true`, env: CA },
     { url: 'sslmode=prefer&uselibpqcompat=true', home: 'ca', env: { PGSSLMODE: 'require' } },
     { url: 'sslmode=verify-full', env: CA },
@@ -181,22 +171,12 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
     { url: 'sslmode="require"' },
     { url: 'sslmode%3Drequire' },
     { url: 'sslmode=require;application_name=shop' },
-    { url: 'sslmode=verify-full&sslmode=require', env: CA },
     { url: 'sslmode=requir%65&sslrootcert=./public.pem' },
     { env: { PGSSLMODE: 'require ' } },
     { url: 'ssl-mode=REQUIRED' },
     { url: 'amp;sslmode=verify-full', env: CA },
     { url: 'schema=public?sslmode=require' },
     { url: 'channel_binding=require' },
-    { url: `${REQUIRE}&ssl_min_protocol_version=TLSv1.3` },
-    { url: REQUIRE, home: 'crl' },
-    { url: REQUIRE, env: { PGSSLCRL: './private.crl' } },
-    { url: REQUIRE, env: { ...CA, PGSSLCRL: './private.crl' } },
-    { url: REQUIRE, env: { PGSSLROOTCERT: './both.pem', PGSSLCRL: './both.crl' } },
-    { url: REQUIRE, env: { PGSSLROOTCERT: './both.pem', PGSSLCRL: './private.crl' } },
-    { url: REQUIRE, env: { ...CA, PGSSLCRLDIR: './crls' } },
-    { url: `${REQUIRE}&sslcrldir=./no-crls`, env: CA },
-    { url: `${REQUIRE}&sslcrl=./outdated.crl`, home: 'crl' },
     { url: 'sslmode=verify-full&sslrootcert=./private.pem&sslcrl=./private.crl' },
   ])('accepts the same servers as psql for %j', async (setup) => {
     // Only `pg` knows this parameter, and it never falls back to plain text.
@@ -204,7 +184,30 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
     expect(await ofJournal(setup)).toEqual(await ofPsql({ ...setup, url }));
   });
 
-  const FULL = 'sslmode=verify-full';
+  it.each<Setup>([
+    { env: CA },
+    { home: 'ca' },
+    { home: 'ca', env: { PGSSLROOTCERT: '' } },
+    { home: 'public', env: CA },
+    { env: { PGSSLROOTCERT: './both.pem' } },
+    { env: { PGSSLROOTCERT: './impostor.pem' } },
+    { env: { PGSSLROOTCERT: './empty' } },
+    { env: { PGSSLROOTCERT: './crls' } },
+    { env: { ...CA, PGSSLMODE: 'disable' } },
+    { url: '&ssl_min_protocol_version=TLSv1.3', env: CA },
+    { home: 'crl' },
+    { env: { ...CA, PGSSLCRL: './private.crl' } },
+    { env: { PGSSLROOTCERT: './both.pem', PGSSLCRL: './both.crl' } },
+    { env: { PGSSLROOTCERT: './both.pem', PGSSLCRL: './private.crl' } },
+    { env: { ...CA, PGSSLCRLDIR: './crls' } },
+    { url: '&sslcrldir=./no-crls', env: CA },
+    { url: '&sslcrl=./outdated.crl', home: 'crl' },
+  ])('treats require as psql treats verify-full for %j', async ({ url = '', ...setup }) => {
+    expect(await ofJournal({ ...setup, url: REQUIRE + url })).toEqual(
+      await ofPsql({ ...setup, url: FULL + url }),
+    );
+  });
+
   const WITH_PUBLIC = { url: FULL, home: 'public' };
   const NONE = { url: 'sslmode=unknown' };
 
@@ -224,6 +227,8 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
       { url: FULL, env: CA },
     ],
     ["defaults to Node's CAs", { url: FULL }, WITH_PUBLIC],
+    ["defaults to Node's CAs", { url: REQUIRE }, WITH_PUBLIC],
+    ['verifies fully', { url: REQUIRE, env: { NODE_TLS_REJECT_UNAUTHORIZED: '0' } }, WITH_PUBLIC],
     ["defaults to Node's CAs", { env: { PGSSLMODE: 'require' } }, WITH_PUBLIC],
     ['verifies fully', { url: `${REQUIRE}&sslrootcert=system`, home: 'crl', env: CA }, WITH_PUBLIC],
     ["defaults to Node's CAs", { url: `${REQUIRE}&sslRootCert=./private.pem` }, WITH_PUBLIC],
@@ -261,24 +266,6 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
     expect(await ofPsql(WITH_PUBLIC)).toEqual(['wellKnown']);
   });
 
-  it.each<[Setup, Server[]]>([
-    [{ url: REQUIRE }, ['good', 'misnamed', 'revoked', 'expired', 'impostor']],
-    [{ url: REQUIRE, env: CA }, ['misnamed']],
-  ])(
-    'warns each logger once about a server that it accepts unverified for %j',
-    async (setup, servers) => {
-      for (const [name, value] of Object.entries(envOf(setup))) vi.stubEnv(name, value);
-      for (const server of SERVERS) {
-        const [url, first, second] = [urlOf(server, setup), vi.fn(), vi.fn()];
-        for (const logger of [first, first, second]) await connects(url, logger);
-        const expected = servers.includes(server)
-          ? [[expect.objectContaining({ level: 'warn' })]]
-          : [];
-        expect([first.mock.calls, second.mock.calls], server).toEqual([expected, expected]);
-      }
-    },
-  );
-
   it('reads the CRL again for each connection', async () => {
     const crl = folder.file('changing.crl');
     writeFileSync(crl, readFileSync(folder.file('outdated.crl')));
@@ -307,24 +294,15 @@ describe('TLS to PostgreSQL', needs('postgres', 'openssl'), () => {
       return mesh.actors({ app: 'hello', method: 'overview', args: [] }).catch(String);
     };
 
-    // The reader gets as far as the tables, which do not exist.
     expect(await failureWith({ DATABASE_URL: `${urls.impostor}?${REQUIRE}` })).toMatch(
-      /no keyed actor tables/,
+      /self-signed/,
     );
-    expect(await failureWith({ PGSSLROOTCERT: '/dev/null' })).toMatch(/self-signed/);
     expect(await failureWith({ PGSSLROOTCERT: 'ca.pem' })).toMatch(/ENOENT/);
 
     expect(await failureWith({ PGSSLROOTCERT: 'certs/ca.pem' })).toMatch(/self-signed/);
+    // The reader gets as far as the tables, which do not exist.
     expect(await failureWith({ DATABASE_URL: `${urls.good}?${FULL}` })).toMatch(
       /no keyed actor tables/,
     );
-  });
-
-  it('keeps verifying a server that it has verified once', async () => {
-    const url = urlOf('good', { url: REQUIRE });
-    vi.stubEnv('HOME', folder.file('ca'));
-    expect(await connects(url)).toBe(true);
-    vi.stubEnv('HOME', folder.file('none'));
-    expect(await connects(url)).toBe(false);
   });
 });

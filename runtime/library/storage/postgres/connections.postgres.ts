@@ -10,8 +10,7 @@ import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts
 import { DatabaseFailure, STATEMENT_TIMEOUT } from '../../../../supervisor/keyed/database-hints.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import { systemClock } from '../../../system/clock.system.ts';
-import { processLogger } from '../../../system/process-logger.ts';
-import { negotiateTls, secure, withTlsMode } from './tls.postgres.ts';
+import { secure } from './tls.postgres.ts';
 import { parseConnectionUrl } from './url.postgres.ts';
 
 /**
@@ -97,7 +96,7 @@ const backendPidOf = (client: PoolClient): unknown => (client as { processID?: n
 export async function connectTo(
   url: string,
   schema: string,
-  { acceptsStandby = false, statementMs = STATEMENT_MS, logger = processLogger } = {},
+  { acceptsStandby = false, statementMs = STATEMENT_MS } = {},
 ): Promise<Connections> {
   const { servers, enableChannelBinding } = parseConnectionUrl(url);
   const pg = await loadPg();
@@ -130,7 +129,7 @@ export async function connectTo(
       super({
         ...config,
         connectionTimeoutMillis: connectMs,
-        connectionString: withTlsMode(server()),
+        connectionString: server().url,
       });
       this.on('error', ignore);
     }
@@ -196,7 +195,7 @@ export async function connectTo(
   }
 
   async function checkOut(pool: Pool): Promise<PoolClient> {
-    const client = await negotiateTls(server(), logger, () => pool.connect());
+    const client = await pool.connect();
     if (generations.get(client) === generation) return client;
     if (generations.has(client)) {
       client.release(true);

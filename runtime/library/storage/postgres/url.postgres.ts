@@ -22,8 +22,13 @@ const URL_PARTS = /^([^/]*\/\/(?:[^/?]*@)?)([^/?]*)([^?]*)\??(.*)$/s;
  */
 export function parseConnectionUrl(url: string): ConnectionTarget {
   const [, start = '', hosts = '', database = '', search = ''] = URL_PARTS.exec(url) ?? [];
-  const pairs = search.split('&').filter(Boolean);
   const parameters = Object.fromEntries(new URLSearchParams(search));
+  // `pg` verifies the server in both modes, but warns that a later version will not for `require`.
+  const required = parameters['uselibpqcompat'] === 'true' ? 'require' : 'verify-full';
+  const pairs = search
+    .split('&')
+    .filter(Boolean)
+    .map((pair) => (pair === 'sslmode=require' ? `sslmode=${required}` : pair));
   // As in libpq, using the system's CAs implies verifying the host name.
   const kept =
     parameters['sslrootcert'] === 'system'
