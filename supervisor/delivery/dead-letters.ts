@@ -55,6 +55,8 @@ export class DeadLetters implements DeadLettersView {
   onDeadLetter: ((letter: DeadLetter) => void) | undefined = undefined;
   /** Also called for each dead letter, but set only while the tree is being inspected. */
   onInspect: ((letter: DeadLetter) => void) | undefined = undefined;
+  /** Called for each dead letter that is not a stored message. */
+  onUnstored: ((letter: DeadLetter) => void) | undefined = undefined;
   /** Called for each stored message that is given up. `reason` is a sentence. */
   onStored: ((path: string, type: string, reason: string) => void) | undefined = undefined;
 
@@ -62,8 +64,16 @@ export class DeadLetters implements DeadLettersView {
     return this.#count;
   }
 
-  /** `isLoss` marks a message whose sender was told that it is stored. */
-  add(letter: DeadLetter, isLoss = false): void {
+  add(letter: DeadLetter): void {
+    this.addStored(letter);
+    this.onUnstored?.(letter);
+  }
+
+  /**
+   * Adds a stored message, which the caller logs with its own reason. `isLoss` marks one that its
+   * recipient should have handled.
+   */
+  addStored(letter: DeadLetter, isLoss = false): void {
     if (isLoss && this.#losses.push(letter) > DEAD_LETTERS_KEPT_MAX) this.#losses.shift();
     this.#kept[this.#count % DEAD_LETTERS_KEPT_MAX] = letter;
     this.#count++;

@@ -20,11 +20,18 @@ const COMPARED_MAX = 1000;
 /** Names are truncated to this length for comparison and display. */
 const NAME_CHARS_MAX = 200;
 
-/** The reasons that indicate a wrong address. */
-const MISTAKES: Partial<Record<DeadLetterReason, string>> = {
-  not_found: 'no actor has that path',
-  not_running: 'that actor is not running',
-  supervisor: 'a supervisor does not accept events',
+/** Why an event was not delivered, and what to do about it. */
+const EXPLANATIONS: Readonly<Record<DeadLetterReason, string>> = {
+  not_found: 'no actor has that path.',
+  not_running: 'that actor is not running.',
+  supervisor: 'a supervisor does not accept events.',
+  ended: 'that actor, or its tree, had stopped.',
+  unhandled: 'that actor exited before it handled the event.',
+  mailbox_full:
+    'too many events are waiting. Send more slowly, for example by awaiting `sendDurably` or `ask`. ' +
+    '`tree.deadLetters` counts all dropped events.',
+  late_answer:
+    'it is a reply for which no `ask` is waiting. The `ask` may need a higher `timeoutMs`.',
 };
 
 /** Warns about at most WARNINGS_MAX names per period, once each. */
@@ -54,10 +61,18 @@ export class LimitedWarnings {
 
 export class DeliveryWarnings extends LimitedWarnings {
   readonly #topChildren: () => Iterable<Child>;
+  /**
+   * Each reason has a limit of its own, so that a flood of one cannot hide another. A wrong path shares
+   * this object's limit, because a more specific warning about it may come first.
+   */
+  readonly #byReason = new Map<string, LimitedWarnings>([['not_found', this]]);
 
   constructor(logger: Logger | undefined, clock: Clock, topChildren: () => Iterable<Child>) {
     super(logger, clock);
     this.#topChildren = topChildren;
+    for (const reason of Object.keys(EXPLANATIONS))
+      if (!this.#byReason.has(reason))
+        this.#byReason.set(reason, new LimitedWarnings(logger, clock));
   }
 
   stored(path: string, type: string, reason: string): void {
@@ -66,12 +81,11 @@ export class DeliveryWarnings extends LimitedWarnings {
   }
 
   lost({ path, event, reason }: DeadLetter): void {
-    const why = MISTAKES[reason];
-    if (why === undefined) return;
-    this.warn(path, (name) => {
+    this.#byReason.get(reason)?.warn(path, (name) => {
       const near = reason === 'not_found' ? this.#nearestPath(name) : undefined;
       const hint = near === undefined ? '' : ` Did you mean ${near}?`;
-      return `The event ${event.type} for ${name} was not delivered: ${why}.${hint}`;
+      const type = event.type.slice(0, NAME_CHARS_MAX);
+      return `The event ${type} for ${name} was not delivered: ${EXPLANATIONS[reason]}${hint}`;
     });
   }
 
