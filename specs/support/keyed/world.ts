@@ -74,11 +74,8 @@ export function clusterWorld({
         ...tag,
         events,
       })),
-      trial: trial && {
-        running: await store.releases(),
-        isAlone: trial === 'alone',
-        isOver: () => !process.isOnTrial,
-      },
+      running: trial && (await store.releases()),
+      trial: trial && { isAlone: trial === 'alone', isOver: () => !process.isOnTrial },
     });
     process.pause = (ms) => (process.pausedUntil = Math.max(process.pausedUntil, clock.now() + ms));
     process.kill = () => process.pause(Infinity);
