@@ -50,6 +50,7 @@ if (process.argv[2] === 'make') {
   for (const path of ['pool/a', 'pool/b', 'single', 'keyed/k']) await send(first, path, path);
   await until(async () => (await itemsOf(first, 'keyed/k'))?.length === 1);
   await first.stop();
+  process.env.MESH_ACCEPT = 'misfits';
   const second = await start('renamed');
   await send(second, 'keyed/k', 'queued');
   await until(() => suspendedIn(second));

@@ -1,5 +1,5 @@
 /** What `tree.cluster` does for operators, on any store. `start(spec)` starts a tree on the same journal each time. */
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { assign, createMachine, setup } from 'xstate';
 import { add, faultyShopOf, itemsOf, orderOf, ordersOf, shopOf } from '../support/keyed/shop.ts';
 import { until } from '../support/until.ts';
@@ -284,6 +284,8 @@ export function clusterOperationsSuite(start) {
     const first = await start(shopOf());
     await itemsOf(first, ORDER);
     await first.stop();
+    vi.stubEnv('MESH_ACCEPT', 'misfits');
+    onTestFinished(() => void vi.unstubAllEnvs());
     const tree = await start(faultyShopOf());
     await tree.sendDurably(ORDER, add(1), WAIT);
     const isHeld = async () =>

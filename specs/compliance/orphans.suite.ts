@@ -64,9 +64,7 @@ export function orphansSuite(name, journalOf, { isKeyed = true, isShared = false
     async function start(spec, options = {}) {
       log = [];
       const logger = (line) => ['warn', 'error'].includes(line.level) && log.push(line);
-      trees.push(
-        await startTree(spec, { journal: journalOf(), checkRelease: true, logger, ...options }),
-      );
+      trees.push(await startTree(spec, { journal: journalOf(), logger, ...options }));
       return trees.at(-1);
     }
     async function run(spec, options = {}, path = '', ...events) {
@@ -85,13 +83,13 @@ export function orphansSuite(name, journalOf, { isKeyed = true, isShared = false
         message: expect.stringContaining(text),
       });
 
-    it('refuses a new root, logs an error without the check, and only warns afterwards', async () => {
+    it('refuses a new root, and only warns once it has started without the check', async () => {
       await run(kind(), unchecked, 'room/a', say('first'));
       await refuses(chat(kind()), "formerPath: 'room'");
       await refuses(kind({ id: 'hall', logic: lobby }), 'room/a');
 
       await run(chat(kind()), unchecked, 'chat/room/a', say('astray'));
-      expect(orphans()).toEqual([['error', 'room']]);
+      expect(orphans()).toEqual([['warn', 'room']]);
       await run(chat(kind()));
       expect(orphans()).toEqual([['warn', 'room']]);
 

@@ -806,6 +806,8 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     const first = await start();
     await itemsOf(first, ORDER);
     await first.stop();
+    vi.stubEnv('MESH_ACCEPT', 'misfits');
+    onTestFinished(() => void vi.unstubAllEnvs());
     const faulty = await start({}, faultyShopOf());
     for (const item of [1, 2]) await faulty.sendDurably(ORDER, add(item), { timeoutMs: HOUR });
     await until(async () => (await sql('SELECT FROM @.mesh_mail WHERE seq < 0')).length === 2);

@@ -42,6 +42,10 @@ export function isOnTrial(): boolean {
   return file ? contentOf(file) !== undefined : false;
 }
 
+/** A deployment with `mesh` is checked even if the program has switched the check off. */
+export const isChecked = ({ checkRelease }: { readonly checkRelease?: boolean | undefined }) =>
+  checkRelease !== false || isOnTrial();
+
 /**
  * Runs work that a reverted release must not have done. If it has to wait for the trial or for
  * `mayRun`, it waits in the background until the tree ends. A failure is logged.

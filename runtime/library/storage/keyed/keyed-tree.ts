@@ -25,13 +25,13 @@ interface Checks {
 
 /**
  * Stores keyed actors in PostgreSQL if it is configured, otherwise in the journal file, otherwise
- * in memory.
+ * in memory. A test tree passes no `Checks`, and is not checked.
  */
 export async function openKeyedTree(
   spec: SupervisorSpec,
   options: TreeOptions,
   postgres?: PostgresJournal,
-  { logger: reported = options.logger, checkRelease = false, check }: Checks = {},
+  { logger: reported = options.logger, checkRelease, check }: Checks = { checkRelease: false },
 ): Promise<Tree> {
   const { journal, clock, logger } = options;
   const formerPaths = FormerPaths.in(spec);
@@ -46,14 +46,14 @@ export async function openKeyedTree(
       ...membership,
       async admit(translated, kinds) {
         const lineage = await check?.(store);
-        return admit(translated, kinds, { ...terms, lineage });
+        return admit(translated, kinds, { ...terms, lineage, isShared: postgres !== undefined });
       },
     });
   };
   const join = async (membership: Membership): Promise<Tree> => {
     const tree = await create(membership);
     const { toStored } = formerPaths;
-    if (tree.cluster) treeParts.set(tree.cluster, { store, toStored, logger, checkRelease });
+    if (tree.cluster) treeParts.set(tree.cluster, { store, toStored, logger });
     return tree;
   };
 

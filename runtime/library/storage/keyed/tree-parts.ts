@@ -7,7 +7,6 @@ export interface TreeParts {
   readonly store: ClusterStore;
   readonly toStored: (path: string) => string;
   readonly logger: Logger | undefined;
-  readonly checkRelease: boolean;
 }
 
 export const treeParts = new WeakMap<Cluster, TreeParts>();

@@ -5,7 +5,7 @@ import type { Journal } from '../../../../supervisor/index.ts';
 import { releaseIdentity } from '../../../../supervisor/keyed/kind.ts';
 import { parsed } from '../../../../supervisor/keyed/records.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
-import { CHECK_MS, SAMPLES, isOnTrial } from '../keyed/admission.ts';
+import { CHECK_MS, SAMPLES, isChecked as isCheckedWith } from '../keyed/admission.ts';
 import type { Candidate, StoredActor } from '../keyed/release-check.ts';
 import { describeRelease, isChanged } from '../keyed/release.ts';
 import type { Outline, SharedRelease } from './outline.ts';
@@ -28,9 +28,10 @@ export async function checkMachines(
   places: Places,
   placed: ReadonlyMap<string, readonly string[]>,
   previous: readonly Outline[],
-  { clock, logger, checkRelease }: CheckOptions,
+  options: CheckOptions,
 ): Promise<SharedRelease[]> {
-  const isChecked = checkRelease === true || isOnTrial();
+  const { clock, logger } = options;
+  const isChecked = isCheckedWith(options);
   const endMs = clock.monotonicNow() + CHECK_MS;
   const oldReleases = new Map<string, SharedRelease>();
   for (const old of previous.flatMap(({ releases }) => releases))

@@ -5,7 +5,7 @@ import { invalidSpec } from '../../../../supervisor/errors.ts';
 import { FormerPaths, fixedChildren, isWithin } from '../../../../supervisor/former-paths.ts';
 import type { Logger, SupervisorSpec } from '../../../../supervisor/index.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
-import { isAccepted, isOnTrial, refusal } from '../keyed/admission.ts';
+import { isAccepted, isChecked, refusal } from '../keyed/admission.ts';
 
 /** A start logs at most this many paths, and counts the others. */
 const LOGGED_MAX = 20;
@@ -34,11 +34,10 @@ export function reportOrphans(
   formerPaths: FormerPaths,
   options: CheckOptions,
 ): void {
-  const { logger, checkRelease } = options;
-  const isChecked = checkRelease === true || isOnTrial();
+  const { logger } = options;
   const added = all.filter(({ isNew }) => isNew);
 
-  if (isChecked && added[0] && !isAccepted('orphans')) {
+  if (isChecked(options) && added[0] && !isAccepted('orphans')) {
     const problems = added.map((orphans) => describe(orphans, formerPaths));
     throw refusal(problems.join(' '), {
       details: { path: added[0].path, problems, finding: 'orphans' },
@@ -47,13 +46,13 @@ export function reportOrphans(
   }
 
   for (const orphans of [...new Set([...added, ...all])].slice(0, LOGGED_MAX)) {
-    const { path, actors, isNew, isUncertain } = orphans;
+    const { path, actors, isUncertain } = orphans;
     const doubt = ' Ignore this if another tree runs them, or if you add them with `startChild`.';
     const message = describe(orphans, formerPaths) + (isUncertain ? doubt : '');
     const details = clusterError('MESH_ERR_CLUSTER_ACTORS_ORPHANED', message, {
       details: { path, actors },
     });
-    logger?.({ level: isChecked || (isUncertain && !isNew) ? 'warn' : 'error', message, details });
+    logger?.({ level: 'warn', message, details });
   }
   if (all.length > LOGGED_MAX) {
     const message = `${all.length - LOGGED_MAX} more paths have stored actors that this tree does not run.`;

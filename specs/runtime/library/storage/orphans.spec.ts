@@ -39,7 +39,7 @@ const chat = (...children) => ({ id: 'chat', children });
 async function run(spec, use = async (_tree): Promise<unknown> => undefined, options = {}) {
   log = [];
   const logger = ({ level }) => ['warn', 'error'].includes(level) && log.push(level);
-  const tree = await startTree(spec, { journal, checkRelease: true, logger, ...options });
+  const tree = await startTree(spec, { journal, logger, ...options });
   try {
     return await use(tree);
   } finally {

@@ -29,7 +29,6 @@ function shop({ state = 'approval', exit = { approve: 'sent' }, resume, ...confi
 const start = (spec, options) =>
   startTree(spec, {
     journal,
-    checkRelease: true,
     logger: (line) => log.push(line.message),
     ...options,
   });
