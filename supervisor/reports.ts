@@ -49,6 +49,15 @@ export type SupervisorReport =
       /** The stack trace, if the child threw an `Error`. */
       readonly stack?: string;
     })
+  /** A stored actor has undone the step of an outside event, and keeps running. */
+  | (ChildReport & {
+      readonly type: 'rejection';
+      /** The event's type. */
+      readonly event: string;
+      readonly cause: ErrorJson;
+      readonly childPath?: string;
+      readonly stack?: string;
+    })
   /** A child exited on its own without an error. */
   | (ChildReport & {
       readonly type: 'exit';
@@ -103,6 +112,9 @@ export type LastError = ErrorCause & { readonly atMs: number; readonly stack?: s
 
 /** The last error is kept for at least this many children, and at most twice as many. */
 const LAST_ERRORS = 1000;
+
+/** Senders choose event types, and must not be able to inflate the log. */
+const TYPE_CHARS_MAX = 100;
 
 /** The maximum length of a stack trace in a report. */
 const STACK_CHARS_MAX = 4096;
@@ -214,7 +226,7 @@ export class Reports extends Listeners<SupervisorReport> {
     if (this.#omitted > 0)
       this.#logger?.({
         level: 'warn',
-        message: `${this.#omitted} further crashes were not logged.`,
+        message: `${this.#omitted} further crashes or rejections were not logged.`,
       });
     this.#omitted = 0;
     this.#logger?.(line);
@@ -238,6 +250,7 @@ export class Reports extends Listeners<SupervisorReport> {
 /** The log levels of reports that need attention. All others are `debug`. */
 const LEVELS: Readonly<Partial<Record<SupervisorReportType, 'warn' | 'error'>>> = {
   crash: 'warn',
+  rejection: 'warn',
   start_error: 'error',
   shutdown_error: 'warn',
   escalation: 'error',
@@ -261,6 +274,8 @@ function formatReport(report: SupervisorReport): string {
   switch (report.type) {
     case 'crash':
       return `${path} crashed and will ${report.willRestart ? '' : 'not '}be restarted: ${report.childPath ? `${report.childPath} failed: ` : ''}${formatExit(path, report.reason)}`;
+    case 'rejection':
+      return `${path} rejected the event ${JSON.stringify(report.event.slice(0, TYPE_CHARS_MAX))}: ${report.childPath ? `${report.childPath} failed: ` : ''}${formatCause(path, report.cause)}`;
     case 'start_error':
       return `${path} did not start: ${formatCause(path, report.cause)}`;
     case 'shutdown_error':

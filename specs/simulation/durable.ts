@@ -92,7 +92,7 @@ export async function runDurableSeed(seed, resume = 'snapshot') {
   function send() {
     const [from, to] = [pick(...ACTORS), pick(...ACTORS)];
     const mark = `mark-${++marks}-`;
-    const event = { type: random.fraction() < 0.1 ? 'throw' : 'deposit', mark };
+    const event = { type: random.fraction() < 0.1 ? pick('throw', 'crash') : 'deposit', mark };
     const sent = from === to ? event : { type: 'forward', to: `${home}/${to}`, event };
     tree.sendDurably(`${home}/${from}`, sent, { id: mark }).then(
       () => acknowledged.set(mark, to),

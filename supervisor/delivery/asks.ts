@@ -220,6 +220,10 @@ export class Asks {
       this.fail(replyToOf(event), 'UNREACHABLE', 'the event was dropped', why);
   }
 
+  rejected(event: EventObject, why: Explanation): void {
+    this.fail(replyToOf(event), 'UNANSWERED', 'its step was undone', why);
+  }
+
   /** Records whether the event is queued for the next incarnation. */
   markQueued(event: EventObject, isQueued: boolean): void {
     const ask = this.#pending.size > 0 && this.#pending.get(replyToOf(event));

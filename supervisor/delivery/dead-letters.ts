@@ -19,6 +19,8 @@ export type DeadLetterReason =
    * 'dead_letter'`.
    */
   | 'unhandled'
+  /** The step of a stored actor threw or could not be stored, and was undone. */
+  | 'rejected'
   /** The child's mailbox, or the queue that holds events during its restart, was full. */
   | 'mailbox_full'
   /** The event is a reply that the requester is no longer waiting for. */

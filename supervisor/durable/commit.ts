@@ -10,7 +10,7 @@
 import { CodedError } from '../../machines/kernel/coded-error.ts';
 import { codedCause } from '../exit-reason.ts';
 import { invariants } from '../invariants.ts';
-import type { AwaitedEvent } from './acknowledgements.ts';
+import { eventRefused, type AwaitedEvent } from './acknowledgements.ts';
 import type { DurableActor } from './durable-actor.ts';
 import type { DeferredEffect } from './effects.ts';
 import { EVENT_IDS_MAX, deletionOf, type JournalLetter } from './journal.ts';
@@ -47,6 +47,14 @@ export interface Marks {
   readonly outcomes: number;
 }
 
+/** The same for a step, which has a receipt and log entries once its first turn has ended. */
+export interface StepMarks extends Marks {
+  readonly receipts: number;
+  readonly ids: number;
+  readonly log: number;
+  readonly unwritable: unknown;
+}
+
 export class PendingCommit {
   /** The most recently applied event IDs, oldest first. */
   ids = new Set<string>();
@@ -77,8 +85,13 @@ export class PendingCommit {
     return this.open.effects.length + (this.#sealed?.effects.length ?? 0) > 0;
   }
 
+  /** Whether an effect waits outside the open batch. */
+  get hasEarlierEffects(): boolean {
+    return this.#writing !== undefined || (this.#sealed?.effects.length ?? 0) > 0;
+  }
+
   get hasWaitingEffects(): boolean {
-    return this.#writing !== undefined || this.hasUnwrittenEffects;
+    return this.open.effects.length > 0 || this.hasEarlierEffects;
   }
 
   get marks(): Marks {
@@ -94,6 +107,31 @@ export class PendingCommit {
     this.#dirty?.outcomes?.splice(outcomes);
   }
 
+  get stepMarks(): StepMarks {
+    const { effects, messages, receipts, ids, log } = this.open;
+    return {
+      effects: effects.length,
+      messages: messages.length,
+      outcomes: this.#dirty?.outcomes?.length ?? 0,
+      receipts: receipts.length,
+      ids: ids.length,
+      log: log?.length ?? 0,
+      unwritable: this.#dirty?.unwritable,
+    };
+  }
+
+  truncateSteps(marks: StepMarks): void {
+    this.truncate(marks);
+    this.open.receipts.splice(marks.receipts);
+    for (const id of this.open.ids.splice(marks.ids)) this.ids.delete(id);
+    this.open.log?.splice(marks.log);
+    if (this.#dirty) this.#dirty.unwritable = marks.unwritable;
+  }
+
+  get isUnwritable(): boolean {
+    return this.#dirty?.unwritable !== undefined;
+  }
+
   /** Drops everything since the last seal. */
   discardOpen(): void {
     this.open = emptyBatch();
@@ -102,7 +140,9 @@ export class PendingCommit {
 
   addTurn(isAwaited: boolean): void {
     this.markDirty().turns++;
-    if (this.#sealsEachTurn) this.seal();
+    const { steps } = this.#actor;
+    if (this.#sealsEachTurn && steps.open) steps.open.isLast = true;
+    else if (this.#sealsEachTurn) this.seal();
     this.#actor.persistence.markChanged(this.#actor, isAwaited);
   }
 
@@ -142,35 +182,43 @@ export class PendingCommit {
   /** Saves the outcome of an event, unless the event has one or is not applied. */
   addOutcome(id: string, outcome: Outcome): void {
     if (!this.#actor.life.storesSteps || outcomeIn(this.ids, id) !== undefined) return;
+    this.#actor.steps.finalize();
     (this.markDirty().outcomes ??= []).push([id, outcome]);
     this.#actor.changed();
   }
 
   /** Serializes the current state. */
   seal(): void {
+    const { steps, serializer } = this.#actor;
+    steps.beforeSeal();
     const dirty = this.#dirty;
-    // Reset this first, because a failure below crashes the actor, and a crash seals again.
+    let record: Batch['record'];
+    try {
+      if (dirty?.unwritable) throw dirty.unwritable;
+      if (dirty?.isChanged) record = serializer.record();
+    } catch (error) {
+      if (steps.takeBack(error)) this.seal();
+      else this.#refuse(dirty as Dirty, this.#takeOpen() ?? emptyBatch(), error);
+      return;
+    }
+
+    const open = this.#takeOpen();
+    if (open && this.#sealed) append(this.#sealed, open);
+    else this.#sealed ??= open;
+    if (record !== undefined) this.#sealedBatch().record = record;
+    if (record !== undefined && dirty?.hasResult) this.#actor.refusals = 0;
+    steps.sealed();
+  }
+
+  #takeOpen(): Batch | undefined {
+    const outcomes = this.#dirty?.outcomes;
     this.#dirty = undefined;
-    if (dirty?.outcomes) this.#sealOutcomes(dirty.outcomes);
+    if (outcomes) this.#sealOutcomes(outcomes);
 
     // An empty batch stays open, because replacing it is a large part of starting an actor.
     const open = isEmpty(this.open) ? undefined : this.open;
     if (open) this.open = emptyBatch();
-
-    let record: Batch['record'];
-    try {
-      if (dirty?.unwritable) throw dirty.unwritable;
-      if (dirty?.isChanged) record = this.#actor.serializer.record();
-    } catch (error) {
-      this.#refuse(dirty as Dirty, open ?? emptyBatch(), error);
-      return;
-    }
-
-    if (open && this.#sealed) append(this.#sealed, open);
-    else this.#sealed ??= open;
-    if (record === undefined) return;
-    this.#sealedBatch().record = record;
-    if (dirty?.hasResult) this.#actor.refusals = 0;
+    return open;
   }
 
   #sealedBatch(): Batch {
@@ -189,7 +237,7 @@ export class PendingCommit {
   #refuse({ turns, hasOutsideEvent, hasResult }: Dirty, open: Batch, error: unknown): void {
     const { life } = this.#actor;
     if (hasResult || (turns > 0 && !hasOutsideEvent)) life.source = 'unstorable';
-    else if (hasOutsideEvent) life.source ??= 'outside';
+    else if (hasOutsideEvent) life.source ??= 'action';
 
     this.#sealsEachTurn = turns > 1;
     this.#sealedBatch().receipts.push(...this.#fail(open, error, turns > 1));
@@ -236,10 +284,12 @@ export class PendingCommit {
   /** Runs the effects of a batch that is on disk. */
   release(batch: Batch): void {
     if (batch.effects.length === 0) return;
-    const { effects, path } = this.#actor;
+    const { effects, path, steps, data } = this.#actor;
     const isTaken = batch !== this.open && batch !== this.#sealed;
     invariants.check(isTaken, 'Effects run before their commit.', path);
-    if (!this.isDiscarded) for (const effect of batch.effects.splice(0)) effects.run(effect);
+    steps.finalize();
+    if (data.hasHiddenChanges) this.seal();
+    if (!this.isDiscarded) effects.runAll(batch.effects.splice(0));
     if (this.#writing === batch) this.#writing = undefined;
     effects.afterBatch();
   }
@@ -247,6 +297,7 @@ export class PendingCommit {
   /** Discards a batch that could not be written, and notifies its waiters. */
   abandon(batch: Batch, error: unknown): void {
     if (this.#writing === batch) this.#writing = undefined;
+    this.#actor.steps.finalize();
     // Later changes depend on the batch, so they are discarded too.
     append(batch, this.#takeSealed());
     append(batch, this.open);
@@ -267,6 +318,9 @@ export class PendingCommit {
     for (const { awaited, isDuplicate } of receipts)
       if (isDuplicate && this.ids.has(awaited.id ?? '')) valid.push({ awaited, isDuplicate });
       else if (awaited.storedMessage && keepsMessages) awaited.storedMessage.requeue();
+      // The message stays in the store.
+      else if (persistence.isKeyed && keepsMessages)
+        awaited.reject(eventRefused(path, 'unhandled'));
       else awaited.reject(coded);
 
     const { cell } = life;

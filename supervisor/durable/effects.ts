@@ -1,6 +1,6 @@
 /**
  * Runs a durable actor's effects after their commit, when XState would have run them within the step.
- * An action still sees the end of its own step. Where the delay changes a result, the tree warns.
+ * An effect still sees the end of its own step. If another event overtakes one that it sends, the tree warns.
  */
 import type { EventObject, Snapshot } from 'xstate';
 import type { Cell } from '../delivery/cell.ts';
@@ -8,13 +8,12 @@ import { isResumeCommand } from '../delivery/commands.ts';
 import { invariants } from '../invariants.ts';
 import { REPLY_BUILDERS } from '../reply.ts';
 import { snapshotOf } from '../xstate/internals.ts';
-import { internals, perform, type CustomAction } from '../xstate/shape.ts';
+import { internals, isOwn, perform, type CustomAction } from '../xstate/shape.ts';
 import { mayHandle } from '../xstate/wildcards.ts';
 import type { DurableActor } from './durable-actor.ts';
 import type { JournalWrite } from './journal.ts';
-import { WatchedContext, performOnOlder } from './storage-warnings.ts';
 
-/** A list of the snapshots that later steps have replaced. Only waiting actions keep it alive. */
+/** A list of the snapshots that later steps have replaced. Only waiting effects keep it alive. */
 interface Change {
   readonly cell: Cell | undefined;
   readonly before: Snapshot<unknown> | undefined;
@@ -38,8 +37,9 @@ interface Request {
   readonly on: string | undefined;
   /** Its place among the events of the actor's machines, as in `Cell.moment`. */
   moment: number;
-  /** For an action, the end of its step. */
-  readonly end: Change | undefined;
+  readonly step: number;
+  /** The end of its step. */
+  readonly end: Change;
 }
 
 export class Effects {
@@ -55,8 +55,6 @@ export class Effects {
     undefined;
   #stepEnd: Change | undefined = undefined;
   #lastChange: Change | undefined = undefined;
-  /** While the actions of a commit run, the contexts that they may change without `assign`. */
-  #watched: Map<Cell, WatchedContext> | undefined = undefined;
 
   constructor(actor: DurableActor) {
     this.#actor = actor;
@@ -64,6 +62,15 @@ export class Effects {
 
   get isInAction(): boolean {
     return this.#running?.kind === 'action';
+  }
+
+  /** Whether a waiting effect may be meant for a callback that the running step stops. */
+  get mayReachCallback(): boolean {
+    const { commit, data } = this.#actor;
+    if (commit.hasEarlierEffects) return true;
+    return commit.open.effects.some(
+      ({ request }) => request && (request.step < data.step || request.kind === 'listener for'),
+    );
   }
 
   deferAction(cell: Cell, action: CustomAction): Request | undefined {
@@ -89,13 +96,14 @@ export class Effects {
 
   /** Runs the user's code after the commit, in the present asynchronous context. */
   defer(cell: Cell, kind: Request['kind'], name: string, code: () => void, on?: string): Request {
+    this.#actor.steps.finalize();
     const late = this.#late;
     // The direct reaction to a late event belongs to that event's moment.
     const moment = late?.since === this.#moment ? late.sender.moment : ++this.#moment;
-    const end = kind === 'action' ? (this.#stepEnd ??= changeOf(undefined)) : undefined;
+    const end = (this.#stepEnd ??= changeOf(undefined));
     const context = cell.host.capture();
     const run = context ? () => context.runInAsyncScope(code) : code;
-    const request = { kind, name, on, moment, end };
+    const request = { kind, name, on, moment, step: this.#actor.data.step, end };
     this.#actor.addEffect(cell, run, request);
     return request;
   }
@@ -105,7 +113,23 @@ export class Effects {
     if (request) request.moment = ++this.#moment;
   }
 
-  run({ cell, run, request }: DeferredEffect): void {
+  /** What the effects send to an actor that has waited for them comes before its other events. */
+  runAll(effects: readonly DeferredEffect[]): void {
+    const { data, life } = this.#actor;
+    const top = life.startingCallbacks > 0 ? life.cell : undefined;
+    const rejoin = top?.setAsideFrom(
+      ({ source, event }) => !isOwn(source, top.actor) && !this.#senders?.get(event)?.length,
+    );
+
+    data.beforeEffects();
+    for (const effect of effects) {
+      if (effect.request) data.showStep(effect.request.step);
+      this.#run(effect);
+    }
+    rejoin?.();
+  }
+
+  #run({ cell, run, request }: DeferredEffect): void {
     const { persistence, turns, path } = this.#actor;
     invariants.check(!turns.isOpen, 'An effect runs within a turn.', path);
     const outer = this.#running;
@@ -122,48 +146,46 @@ export class Effects {
           'throws',
           `The action "${request.name}" of ${cell.path} on ${request.on} threw after the commit, so the rest of its step has already happened. To fail the whole step, throw in a guard or an \`assign\`.`,
         );
-      if (cell.exit) persistence.host.reportStrayError(cell.path, error);
-      else persistence.host.fail(cell, error);
+      this.fail(cell, error);
     } finally {
       this.#running = outer;
     }
   }
 
-  /** The machine's context is compared once for all the actions of a commit. */
-  #perform(cell: Cell, action: CustomAction): void {
-    const { context } = snapshotOf(cell.actor) as { context?: Record<string, unknown> };
-    const watched = (this.#watched ??= new Map<Cell, WatchedContext>()).get(cell);
-    if (watched) watched.actions.add(action.type);
-    else this.#watched.set(cell, new WatchedContext(this.#actor, context, action.type));
-
-    if (!context || context === (action.info as { context: unknown }).context) perform(action);
-    else performOnOlder(this.#actor, action, context);
+  fail(cell: Cell, error: unknown): void {
+    const { host } = this.#actor.persistence;
+    if (cell.exit) host.reportStrayError(cell.path, error);
+    else host.fail(cell, error);
   }
 
-  /** Runs `code` when the running action has returned. */
+  #perform(cell: Cell, action: CustomAction): void {
+    const { data } = this.#actor;
+    const snapshot = this.earlierSnapshotOf(cell) ?? snapshotOf(cell.actor);
+    data.beforeAction(cell, action.type, (snapshot as { context?: unknown }).context);
+    data.beforeAction(cell, action.type, (action.info as { context: unknown }).context);
+    perform(action);
+  }
+
+  /** Runs `code` when the running effect has returned. */
   afterAction(code: () => void): void {
     (this.#afterAction ??= []).push(code);
   }
 
-  /** Actions run after their commit, so what they change in place needs another one. */
   afterBatch(): void {
-    const { commit, life, serializer } = this.#actor;
+    const { commit, data, life } = this.#actor;
     if (!commit.hasWaitingEffects) this.#lastChange = this.#stepEnd = undefined;
-
-    const contexts = this.#watched?.values();
-    this.#watched = undefined;
-    if (!contexts?.some((context) => context.checkForChange()) || !life.cell) return;
-    if (serializer.textOf(life.cell) !== undefined) this.#actor.changed();
+    data.afterEffects();
+    if (life.cell?.isHeld && life.startingCallbacks === 0) life.cell.release();
   }
 
-  /** Returns the snapshot that the running action sees, if a later step has replaced it. */
+  /** Returns the snapshot that the running effect sees, if a later step has replaced it. */
   earlierSnapshotOf(cell: Cell): Snapshot<unknown> | undefined {
     for (let change = this.#running?.end; change !== undefined; change = change.next)
       if (change.cell === cell) return change.before;
     return undefined;
   }
 
-  /** Calls `code` as if no action were running. */
+  /** Calls `code` as if no effect were running. */
   inPresent<Result>(code: () => Result): Result {
     const running = this.#running;
     this.#running = undefined;

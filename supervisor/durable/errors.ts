@@ -19,6 +19,12 @@ export const JOURNAL_ERRORS = {
       'The serialized snapshot exceeds the size limit for a journal record. The whole snapshot is ' +
       'written on every commit, so its size slows down every event.',
   },
+  MESH_ERR_JOURNAL_CONTEXT_CHANGED: {
+    hint: 'Change the context with `assign`, or let the action work on a copy, as with `toSorted`.',
+    explain:
+      'The custom actions of a stored actor run after the commit, so their changes cannot be stored ' +
+      'with their step. The change was taken back, and the action counts as having thrown.',
+  },
   MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED: {
     hint: 'Check the snapshot with `mesh journal show FILE PATH`, and store it with `mesh journal repair FILE PATH EDITED`. For a keyed actor, use `mesh cluster`.',
     explain:

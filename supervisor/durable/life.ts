@@ -39,7 +39,13 @@ export class Life {
   /** A finished actor's snapshot from before its last turn. */
   beforeFinish: Snapshot<unknown> | undefined = undefined;
   repeatedWork: RepeatedWork | undefined = undefined;
+  /** The callbacks and observables that start after the next commit. Until then, other events wait. */
+  startingCallbacks = 0;
+  /** The cleanups of stopped callbacks that wait behind other effects. */
+  cleanups: Set<() => void> | undefined = undefined;
   readonly isResumed: boolean;
+  /** Whether its contexts come straight from the record, so that nothing else can share them. */
+  readonly isAsStored: boolean;
   readonly startedAtMs: number;
   readonly history: SavedStep[];
   /** Due timers that are waiting for older stored messages, earliest first. */
@@ -54,6 +60,7 @@ export class Life {
     this.stored = resumed?.text;
     this.readyIn = resumed?.readyIn;
     this.isResumed = resumed !== undefined;
+    this.isAsStored = resumed !== undefined && resumed.records.stored === resumed.records.fitted;
     this.startedAtMs = startedAtMs;
     this.history = [...(resumed?.history ?? [])];
   }

@@ -4,12 +4,10 @@ import type { Cell } from '../delivery/cell.ts';
 import { LimitedWarnings } from '../delivery/warnings.ts';
 import type { Logger } from '../ports.ts';
 import { snapshotOf } from '../xstate/internals.ts';
-import { isMachine, perform, type CustomAction } from '../xstate/shape.ts';
-import type { DurableActor } from './durable-actor.ts';
+import { isMachine } from '../xstate/shape.ts';
 import { familyOf } from './releases/chart.ts';
 import { LOST_CLASS, type LossPolicy } from './stored-errors.ts';
 import { secretFieldIn } from './suspect-values.ts';
-import { isPlainObject } from './verbatim.ts';
 
 /** The maximum number of subjects that a tree warns about, once each. */
 const SUBJECTS_MAX = 100;
@@ -115,122 +113,3 @@ export class StorageWarnings {
     );
   }
 }
-
-/** Each action of a backlog has an older context, so beyond this many keys and values, only sizes are compared. */
-const OLDER_DETAILS_MAX = 64;
-/** Deeper nesting is treated as a cycle. */
-const DEPTH_MAX = 200;
-
-/** Detects whether some actions change a context in place. */
-export class WatchedContext {
-  readonly actions: Set<string>;
-  /** The number of keys and values at any depth. */
-  #size = 0;
-  readonly #actor: DurableActor;
-  readonly #context: unknown;
-  readonly #detailsMax: number;
-  /** The first scan lists the keys and values, and the second compares them. */
-  readonly #details: unknown[] = [];
-  #isChanged = false;
-
-  constructor(actor: DurableActor, context: unknown, firstAction: string, detailsMax = Infinity) {
-    this.#actor = actor;
-    this.#context = context;
-    this.#detailsMax = detailsMax;
-    this.actions = new Set([firstAction]);
-    this.#scan();
-  }
-
-  /** Returns true, and warns, if the context has changed. */
-  checkForChange(): boolean {
-    const sizeBefore = this.#size;
-    this.#scan();
-    if (this.#size === sizeBefore && !this.#isChanged) return false;
-
-    warnOfChange(this.#actor, [...this.actions].join('" or "'));
-    return true;
-  }
-
-  #scan(): void {
-    this.#size = 0;
-    try {
-      this.#visit(this.#context, 0);
-    } catch {
-      // The context cannot be stored, which the next step reports.
-    }
-  }
-
-  #note(detail: unknown): void {
-    const at = this.#size++;
-    if (at === this.#details.length) this.#details.push(detail);
-    else if (detail !== this.#details[at])
-      this.#isChanged ||= !Object.is(detail, this.#details[at]);
-  }
-
-  #visit(value: unknown, depth: number): void {
-    this.#note(value);
-    if (typeof value === 'object' && value !== null) this.#visitItems(value, depth + 1);
-  }
-
-  /** Actor refs and the frozen items of parts are not searched. */
-  #visitItems(value: object, depth: number): void {
-    if (this.#actor.serializer.splitter && Object.isFrozen(value)) return;
-    if (this.#size + sizeOf(value) > this.#detailsMax) return this.#note(sizeOf(value));
-    if (depth > DEPTH_MAX) throw new RangeError('The context is nested too deeply.');
-
-    if (Array.isArray(value)) for (const item of value) this.#visit(item, depth);
-    else if (isPlainObject(value) || Object.getPrototypeOf(value) === null)
-      for (const key in value) {
-        this.#note(key);
-        this.#visit((value as Record<string, unknown>)[key], depth);
-      }
-    else if (value instanceof Set) for (const item of value) this.#visit(item, depth);
-    else if (value instanceof Map)
-      for (const entry of value) for (const side of entry) this.#visit(side, depth);
-    else if (value instanceof Date) this.#note(value.getTime());
-    // This marks the end of the collection.
-    this.#note(value);
-  }
-}
-
-type Context = Readonly<Record<string, unknown>>;
-
-/**
- * Runs an action whose own context is an older object, because an `assign` has followed it. The
- * caller watches the `current` context, and so every field that the two share.
- */
-export function performOnOlder(actor: DurableActor, action: CustomAction, current: Context): void {
-  const { context } = action.info as { context: Context };
-  const before = { ...context };
-  const replaced: unknown[] = [];
-  let keys = 0;
-  for (const key in before) {
-    keys++;
-    if (typeof before[key] === 'object' && before[key] !== current[key]) replaced.push(before[key]);
-  }
-  const nested =
-    replaced.length > 0 && new WatchedContext(actor, replaced, action.type, OLDER_DETAILS_MAX);
-
-  perform(action);
-
-  let isChanged = false;
-  for (const key in context) {
-    keys--;
-    isChanged ||= !Object.is(context[key], before[key]);
-  }
-  if (isChanged || keys !== 0) warnOfChange(actor, action.type);
-  else if (nested) nested.checkForChange();
-}
-
-const warnOfChange = (actor: DurableActor, actions: string): void =>
-  actor.warn(
-    'in place',
-    `A stored ${actor.tag.machine} context of ${actor.path} loses some of the changes that the action "${actions}" makes without \`assign\`, because it runs after the commit. Use \`assign\` instead.`,
-  );
-
-const sizeOf = (value: object): number =>
-  Array.isArray(value)
-    ? value.length
-    : value instanceof Map || value instanceof Set
-      ? value.size
-      : 0;

@@ -63,7 +63,6 @@ const inherited = Actor.prototype as unknown as {
   _stop(this: LeanActor): void;
   _complete(this: LeanActor): void;
   _reportError(this: LeanActor, error: unknown): void;
-  _error(this: LeanActor, error: unknown): void;
   update(this: LeanActor, snapshot: Snapshot<unknown>, event: EventObject): void;
   _initState(this: LeanActor, snapshot: Snapshot<unknown> | undefined): void;
   start(this: LeanActor): unknown;
@@ -89,8 +88,6 @@ class LeanActor {
   _processingStatus = 0;
   [CELL]: Cell | undefined = undefined;
   used: Used | undefined = undefined;
-  /** Until the start: the shared initial snapshot with the actor's own context. See `own-context.ts`. */
-  declare copiedStart?: Snapshot<unknown> | undefined;
   /** Always present, so that inspected and uninspected actors share one hidden class in V8. */
   [MICROSTEPS] = 0;
   #mailbox: LeanMailbox | undefined = undefined;
@@ -171,6 +168,11 @@ class LeanActor {
   }
 
   subscribe(...args: readonly unknown[]): unknown {
+    // A durable actor replaces this method when it gets its scope.
+    if (this[CELL]?.durability && !this.used?.scope) {
+      this.#createScope();
+      return this.subscribe(...args);
+    }
     usedOf(this).observers ??= new Set();
     return inherited.subscribe.call(this, ...args);
   }
@@ -205,15 +207,19 @@ class LeanActor {
       while (tasks?.isEmpty === false) tasks.shift()?.();
     } catch (error) {
       // As in XState, the actor fails and the remaining tasks are dropped.
-      usedOf(this).tasks = undefined;
+      this.dropTasks();
       this._snapshot = { ...snapshot, status: 'error', error } as never;
-      inherited._error.call(this, error);
+      internals(this)._error(error);
       this.#show(snapshot, event);
       return;
     }
     if (snapshot.status !== 'active' || this.used?.observers?.size)
       inherited.update.call(this, snapshot, event);
     else if (this.system._isInspected !== false) this.#show(snapshot, event);
+  }
+
+  dropTasks(): void {
+    if (this.used) this.used.tasks = undefined;
   }
 
   #show(snapshot: Snapshot<unknown>, event: EventObject): void {
@@ -269,9 +275,7 @@ class LeanActor {
   start(): this {
     const { used, _snapshot: snapshot, system, input } = this;
     const isUntouched = this._processingStatus === NOT_STARTED && !used && !this.#mailbox;
-    const isCopy = snapshot === this.copiedStart;
-    if (this.copiedStart) this.copiedStart = undefined;
-    if (!isUntouched || !snapshot || !(isCopy || isSharedStart(this.logic, snapshot))) {
+    if (!isUntouched || !snapshot || !isSharedStart(this.logic, snapshot)) {
       // Queue events that arrive during the start until it completes.
       this.#mailbox ??= new LeanMailbox(this, false);
       inherited.start.call(this);

@@ -37,9 +37,15 @@ const origins = new WeakMap<EventObject, string>();
 /** The same for a machine that fails because it does not handle such an event. */
 const inherited = new WeakMap<Cell, string | undefined>();
 
-/** Called when an actor fails, with the event that it was handling. */
-export function inheritOrigin(cell: Cell, error: unknown, event?: EventObject): void {
-  if (event && 'error' in event && event.error === error) inherited.set(cell, origins.get(event));
+/** Called when an actor fails. */
+export function inheritOrigin(cell: Cell, error: unknown): void {
+  inherited.set(cell, originOf(cell, error));
+}
+
+/** Returns the child machine in which an error began, if the failing actor is handling that error. */
+export function originOf({ actor }: Cell, error: unknown): string | undefined {
+  const event = internals(actor).mailbox._current?.value;
+  return event && 'error' in event && event.error === error ? origins.get(event) : undefined;
 }
 
 /** Called with a failed actor's error event. Returns the child machine in which the error began. */

@@ -1,14 +1,19 @@
 /**
  * Makes a durable actor and its descendants defer their effects until the step is committed. The
- * effects are custom actions, emitted events, and the start of promises, callbacks and observables.
+ * effects are custom actions, emitted events, snapshots for subscribers, and the start of promises,
+ * callbacks and observables.
  */
 import type { AnyActor, EventObject, Observer, Snapshot } from 'xstate';
+import { isPromiseLogic } from '../calls/call-policy.ts';
 import type { Cell } from '../delivery/cell.ts';
 import type { DurableActor } from '../durable/durable-actor.ts';
 import { canListenAgain } from './restored-children.ts';
+import { rerun, setStatus } from './revival.ts';
 import {
   CELL,
+  IMMEDIATE,
   NOT_STARTED,
+  RUNNING,
   STOPPED,
   STOP_SIGNAL,
   internals,
@@ -77,25 +82,75 @@ function getSnapshot(this: ActorInternals): Snapshot<unknown> {
   return durableOf(this).effects.earlierSnapshotOf(this[CELL] as Cell) ?? this._snapshot;
 }
 
-/** An action that sees an earlier snapshot must also get the present one, or its `waitFor` would never end. */
-function subscribe(this: ActorInternals, ...args: [Observer<unknown> | Observer<unknown>['next']]) {
+type Listener = Observer<unknown> | Observer<unknown>['next'];
+
+/** An effect that sees an earlier snapshot must also get the present one, or its `waitFor` would never end. */
+function subscribe(this: ActorInternals, to: Listener, error?: Listener, complete?: Listener) {
   const { effects } = durableOf(this);
-  const original = () => inheritedBy(this).subscribe.apply(this as never, args as never);
-  if (!effects.isInAction) return original();
-  warnOfListener(this);
-  if (!effects.earlierSnapshotOf(this[CELL] as Cell)) return original();
+  const given = (typeof to === 'object' ? to : { next: to, error, complete }) as Observer<unknown>;
+  const original = (observer: object = given) =>
+    inheritedBy(this).subscribe.call(this as never, observer as never);
+  // XState subscribes for `syncSnapshot` when the actor starts.
+  if (IMMEDIATE in given || (this._syncSnapshot && this._processingStatus === NOT_STARTED))
+    return original();
+  if (effects.isInAction) warnOfListener(this);
 
-  const [to] = args;
   const present = this._snapshot;
-  const notify = (): void => (typeof to === 'function' ? to(present) : to?.next?.(present));
+  const isBehind = effects.earlierSnapshotOf(this[CELL] as Cell) !== undefined;
   if (this._processingStatus === STOPPED)
-    return effects.inPresent(() => (present.status === 'done' && notify(), original()));
+    return effects.inPresent(() => {
+      if (isBehind && present.status === 'done') given.next?.(present);
+      return original();
+    });
 
-  // The listener may use its own subscription, so it is called after the action.
-  const subscription = original();
-  let isMissed = true;
-  effects.afterAction(() => isMissed && notify());
-  return { unsubscribe: () => ((isMissed = false), subscription.unsubscribe()) };
+  const observer = new DeferredObserver(this[CELL] as Cell, given);
+  const subscription = original(observer);
+  // The listener may use its own subscription, so it is called after the effect.
+  if (isBehind) effects.afterAction(() => observer.call(() => given.next?.(present)));
+  return { unsubscribe: () => ((observer.isClosed = true), subscription.unsubscribe()) };
+}
+
+/** Tells an observer of each step after its commit. */
+class DeferredObserver {
+  isClosed = false;
+  readonly #cell: Cell;
+  readonly #to: Observer<unknown>;
+
+  constructor(cell: Cell, to: Observer<unknown>) {
+    this.#cell = cell;
+    this.#to = to;
+  }
+
+  next(snapshot: unknown): void {
+    if (this.#to.next) this.#defer(() => this.#to.next?.(snapshot));
+  }
+
+  complete(): void {
+    if (this.#to.complete) this.#defer(() => this.#to.complete?.());
+  }
+
+  /** XState reports the error itself if an observer lacks this method. A crash commits nothing. */
+  get error(): Observer<unknown>['error'] {
+    const to = this.#to;
+    if (!to.error || !this.#cell.parent) return to.error?.bind(to);
+    return (error) => this.#defer(() => to.error?.(error));
+  }
+
+  #defer(notify: () => void): void {
+    const { effects } = this.#cell.durability as DurableActor;
+    effects.defer(this.#cell, 'listener for', 'snapshots', () => this.call(notify));
+  }
+
+  /** As in XState, an observer's error does not fail the actor. */
+  call(notify: () => void): void {
+    try {
+      if (!this.isClosed) notify();
+    } catch (error) {
+      queueMicrotask(() => {
+        throw error;
+      });
+    }
+  }
 }
 
 function on(this: ActorInternals, ...args: unknown[]): unknown {
@@ -117,35 +172,89 @@ export function watchExit(durable: DurableActor, cell: Cell): void {
     durable.effects.beforeChange(cell);
     durable.undo.keep(actor);
     durable.stateTimer?.childStopped(cell);
-    stop();
+    const status = actor._processingStatus;
+    if (status === NOT_STARTED) durable.undo.ifRejected(() => setStatus(actor, status));
+    if (status === RUNNING && startsWork(actor)) stopWork(durable, cell, stop);
+    else stop();
   };
 
   const fail = actor._error.bind(actor);
   actor._error = (error) => {
+    durable.steps.finalize();
     if (durable.turns.isOpen || cell.top !== durable.life.cell) fail(error);
     else durable.turns.failBetweenTurns(cell, () => fail(error));
   };
+}
+
+/**
+ * Aborting a promise and cleaning up a callback cannot be undone, so they wait until the step is final.
+ * A callback also waits for the earlier effects, which may be meant for it. Its machine sees it stop now.
+ */
+function stopWork({ steps, effects, life }: DurableActor, cell: Cell, stop: () => void): void {
+  const actor = internals(cell.actor);
+  const { top } = cell;
+  const mayWait =
+    !isPromiseLogic(actor.logic) && !top.exit && top === life.cell && life.storesSteps;
+  const isBehind = mayWait && effects.mayReachCallback;
+  if (!isBehind && !steps.open) return stop();
+
+  const active = actor._snapshot;
+  actor._snapshot = { ...active, status: 'stopped', input: undefined } as never;
+  actor._stopProcedure();
+  const finish = (): void => {
+    actor._snapshot = active;
+    rerun(actor);
+    stop();
+  };
+  if (!isBehind) return steps.afterStep(() => cell.host.continueStep(cell, finish));
+
+  const cleanups = (life.cleanups ??= new Set());
+  const cleanup = (): void => void (cleanups.delete(cleanup) && finish());
+  cleanups.add(cleanup);
+  durableOf(actor).undo.ifRejected(() => cleanups.delete(cleanup));
+  durableOf(actor).addEffect(cell, cleanup);
+}
+
+/** Lets a supervised actor reject an outside event instead of failing. */
+export function watchFailure({ actor }: Cell): void {
+  internals(actor)._error = failOrReject;
+}
+
+function failOrReject(this: ActorInternals, error: unknown): void {
+  if (!durableOf(this).turns.rejects(this[CELL] as Cell, error))
+    internals(inheritedBy(this))._error.call(this, error);
 }
 
 function deferStart(cell: Cell, actor: ActorInternals): void {
   const start = actor.start.bind(actor);
   const send = actor._send.bind(actor);
   actor._send = (event) => {
-    if (actor._processingStatus === NOT_STARTED) (actor.earlyEvents ??= []).push(event);
-    send(event);
+    if (actor._processingStatus !== NOT_STARTED) return send(event);
+    const events = (actor.earlyEvents ??= []);
+    events.push(event);
+    durableOf(actor).undo.ifRejected(() => events.pop());
   };
   actor.start = () => {
+    const { effects, life, undo } = durableOf(actor);
+    // A callback must hear of the steps that follow its start, so they wait for it.
+    const holds = Number(!isPromiseLogic(actor.logic));
+    life.startingCallbacks += holds;
+    undo.addNote(() => (life.startingCallbacks -= holds));
     actor.earlyEvents ??= [];
-    durableOf(actor).effects.defer(cell, 'start of', srcOf(actor) ?? actor.id, () => {
+
+    effects.defer(cell, 'start of', srcOf(actor) ?? actor.id, () => {
       const events = actor.earlyEvents;
+      life.startingCallbacks -= holds;
       // XState starts a machine's initial children twice.
       if (events === undefined) return;
       actor.earlyEvents = undefined;
 
       // Restored work may have run already, and interrupted work runs in the next incarnation.
       const hasWork = !actor.options.snapshot || events.length > 0;
-      if (actor._processingStatus !== STOPPED) start();
-      else if (hasWork && (cell.top.exit?.type ?? 'normal') === 'normal')
+      if (actor._processingStatus !== STOPPED) {
+        events.forEach((event) => send(event));
+        start();
+      } else if (hasWork && (cell.top.exit?.type ?? 'normal') === 'normal')
         startAndStop(actor, events);
     });
     return actor;

@@ -1,73 +1,151 @@
-/**
- * Gives a stored machine its own copy of a literal `context`. XState starts every actor with the same object, so a
- * `push` in one actor would be stored in the records of the others.
- */
+/** Copies the plain data in a context, so that a `push` in one stored actor cannot reach the records of others. */
 import { StateMachine, type AnyMachineSnapshot, type AnyStateMachine, type Snapshot } from 'xstate';
 import type { Plans } from './adapter.ts';
-import { isMachine, type ActorInternals } from './shape.ts';
+import { hasActiveNodes } from './internals.ts';
+import { CELL, PathRef, isMachine, type ActorInternals } from './shape.ts';
+
+type Fields = Record<string, unknown>;
+export type Container = unknown[] | Fields | Map<unknown, unknown> | Set<unknown> | Date;
+
+/** Deeper nesting is treated as a cycle, before it can overflow the stack. */
+export const DEPTH_MAX = 200;
+/** Longer arrays are not searched for named properties, which would take a string per index. */
+const SEARCHED_LENGTH_MAX = 16;
+const BUILT_IN: readonly unknown[] = [Map.prototype, Set.prototype, Date.prototype];
+
+/** Other objects, such as a client, an error or a child's snapshot, stay shared. */
+export function isContainer(value: unknown): value is Container {
+  if (typeof value !== 'object' || value === null) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if (prototype === Object.prototype) return !hasActiveNodes(value);
+  return prototype === Array.prototype || prototype === null || BUILT_IN.includes(prototype);
+}
+
+export function shallowCopyOf(container: Container): Container {
+  if (Array.isArray(container)) return container.slice();
+  const prototype: unknown = Object.getPrototypeOf(container);
+  if (prototype === Object.prototype) return { ...container } as Fields;
+  if (prototype === null) return Object.assign(Object.create(null) as Fields, container);
+  if (container instanceof Date) return new Date(container);
+  return container instanceof Map ? new Map(container) : new Set(container as Set<unknown>);
+}
+
+const { __lookupGetter__: getterOf } = Object.prototype as {
+  __lookupGetter__(this: object, key: string): unknown;
+};
+
+/** Copies data at any depth. An object that is reachable in two ways has one copy. */
+export class Copier {
+  /** Set if the data has a value that may not be storable. */
+  isDoubtful = false;
+  readonly #own: { has(container: object): boolean } | undefined;
+  #copies: Map<object, Container> | undefined = undefined;
+
+  /** `own` has the containers that need no copy. */
+  constructor(own?: { has(container: object): boolean }) {
+    this.#own = own;
+  }
+
+  /** `old` was in the value's place before, and needs no copy. */
+  copy(value: unknown, old?: unknown, depth = 0): unknown {
+    if (!isContainer(value) || depth > DEPTH_MAX) {
+      this.isDoubtful ||= !isSurelyStorable(value);
+      return value;
+    }
+    const known = this.#copies?.get(value) ?? (this.#own?.has(value) && value);
+    if (known) return known;
+
+    const copy = this.#exactCopyOf(value);
+    (this.#copies ??= new Map()).set(value, copy);
+    this.copyItems(copy, old, depth + 1);
+    return Object.isFrozen(value) ? Object.freeze(copy) : copy;
+  }
+
+  /** `assign` always makes a new context, so only its fields can be shared. */
+  copyContext(snapshot: { readonly context?: unknown }, old: unknown): unknown {
+    const context = snapshot.context as Fields;
+    if (!hasActiveNodes(snapshot)) return this.copy(context, old);
+
+    let copy: Fields | undefined;
+    for (const key in context) {
+      const field = context[key];
+      const before = (old as Fields | undefined)?.[key];
+      const own = field === before ? field : this.copy(field, before);
+      if (!Object.is(own, field)) (copy ??= { ...context })[key] = own;
+    }
+    return copy ?? context;
+  }
+
+  #exactCopyOf(container: Container): Container {
+    const copy = shallowCopyOf(container);
+    if (!isIrregular(container)) return copy;
+
+    this.isDoubtful = true;
+    return Object.defineProperties(copy, Object.getOwnPropertyDescriptors(container as object));
+  }
+
+  /** Replaces what a container holds with copies. */
+  copyItems(container: Container, old: unknown, depth = 0): void {
+    if (Array.isArray(container)) {
+      const items: unknown[] = Array.isArray(old) ? old : [];
+      for (let at = 0; at < container.length; at++)
+        if (container[at] !== items[at]) this.#copyField(container, at, items[at], depth);
+    } else if (container instanceof Map) {
+      const entries = [...container];
+      container.clear();
+      for (const [key, item] of entries)
+        container.set(this.copy(key, undefined, depth), this.copy(item, undefined, depth));
+    } else if (container instanceof Set) {
+      const items = [...container];
+      container.clear();
+      for (const item of items) container.add(this.copy(item, undefined, depth));
+    } else
+      for (const key in container)
+        this.#copyField(container, key, (old as Fields | undefined)?.[key], depth);
+  }
+
+  #copyField(container: object, key: string | number, old: unknown, depth: number): void {
+    const field = (container as Fields)[key];
+    const copy = field === old ? field : this.copy(field, old, depth);
+    // `Reflect` tolerates a getter and a frozen container.
+    if (!Object.is(copy, field)) Reflect.set(container, key, copy);
+  }
+}
+
+/** Whether the container has a getter, or a property that its kind does not have. */
+function isIrregular(container: Container): boolean {
+  if (Array.isArray(container))
+    return (
+      container.length <= SEARCHED_LENGTH_MAX && Object.keys(container).length > container.length
+    );
+  const isBuiltIn = BUILT_IN.includes(Object.getPrototypeOf(container));
+  for (const key in container) if (isBuiltIn || getterOf.call(container, key)) return true;
+  return false;
+}
+
+function isSurelyStorable(value: unknown): boolean {
+  if (typeof value === 'number') return Number.isFinite(value);
+  if (typeof value !== 'object') return typeof value !== 'function' && typeof value !== 'symbol';
+  return value === null || CELL in value || value instanceof PathRef;
+}
+
+export const copyOfData = <Value>(value: Value): Value => new Copier().copy(value) as Value;
 
 interface Starting extends ActorInternals {
-  copiedStart?: Snapshot<unknown>;
   _initState(this: Starting, snapshot: Snapshot<unknown> | undefined): void;
 }
 
-/** Copies arrays, plain objects, maps, sets and dates at any depth. Other values, such as a client, stay shared. */
-export function copyOfData<Value>(value: Value, copies = new Map<unknown, unknown>()): Value {
-  if (typeof value !== 'object' || value === null) return value;
-  if (copies.has(value)) return copies.get(value) as Value;
-  const copy = emptyLike(value);
-  if (!copy) return value;
-  copies.set(value, copy);
-
-  const inner = (item: unknown): unknown => copyOfData(item, copies);
-  if (value instanceof Map && copy instanceof Map)
-    for (const [key, item] of value) copy.set(inner(key), inner(item));
-  if (value instanceof Set && copy instanceof Set) for (const item of value) copy.add(inner(item));
-  // Descriptors keep getters, and a frozen object stays frozen.
-  for (const key of Reflect.ownKeys(value)) {
-    const field = Object.getOwnPropertyDescriptor(value, key) as PropertyDescriptor;
-    if ('value' in field) field.value = inner(field.value);
-    // An assignment is several times as fast.
-    if (field.writable && field.enumerable && field.configurable && !(key in copy))
-      Reflect.set(copy, key, field.value);
-    else Object.defineProperty(copy, key, field);
-  }
-  return (Object.isExtensible(value) ? copy : Object.preventExtensions(copy)) as Value;
-}
-
-function emptyLike(value: object): object | undefined {
-  const prototype: unknown = Object.getPrototypeOf(value);
-  if (prototype === Object.prototype) return {};
-  if (prototype === null) return Object.create(null) as object;
-  if (prototype === Array.prototype) return [];
-  if (prototype === Map.prototype) return new Map();
-  if (prototype === Set.prototype) return new Set();
-  return prototype === Date.prototype ? new Date(value as Date) : undefined;
-}
-
 /**
+ * XState starts every actor with the same literal `context`, which the first step could already change.
  * Call this at the beginning of the actor's constructor. Logic that wraps or extends a machine computes its own start.
  */
 export function startWithOwnContext(actor: ActorInternals, plans: Plans | undefined): void {
   const { logic } = actor;
   if (!isMachine(logic) || typeof logic.config.context !== 'object') return;
-  if (!plans?.isOrdinaryMachine(logic) && Object.getPrototypeOf(logic) !== StateMachine.prototype)
-    return;
-
-  const shared = plans?.sharedStartOf(logic) as AnyMachineSnapshot | undefined;
-  (actor as Starting)._initState = shared
-    ? initFromShared.bind(actor as Starting, shared)
-    : initWithOwnContext;
-}
-
-function initFromShared(
-  this: Starting,
-  shared: AnyMachineSnapshot,
-  stored?: Snapshot<unknown>,
-): void {
-  if (stored) return initWithOwnContext.call(this, stored);
-  const context = copyOfData(shared.context as unknown);
-  this._snapshot = this.copiedStart = { ...shared, context } as AnyMachineSnapshot;
+  const isOrdinary =
+    plans?.isOrdinaryMachine(logic) || Object.getPrototypeOf(logic) === StateMachine.prototype;
+  if (isOrdinary && !plans?.sharedStartOf(logic))
+    (actor as Starting)._initState = initWithOwnContext;
 }
 
 function initWithOwnContext(this: Starting, stored: Snapshot<unknown> | undefined): void {

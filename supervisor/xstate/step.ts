@@ -126,9 +126,13 @@ export class Step {
   /** Lets a machine take an input now, and then its queued events. This begins a step, unless its actor is in one. */
   run(cell: Cell, input: Input): void {
     const top = cell.parent === undefined ? cell : cell.top;
-    if (top === this.top) this.#continue(cell, input);
-    else if (this.top === undefined) this.#begin(top, cell, input);
+    if (top === this.top) return this.#continue(cell, input);
+
+    const steps = top.durability?.steps;
+    steps?.begin(cell, typeof input === 'function' ? undefined : input);
+    if (this.top === undefined) this.#begin(top, cell, input);
     else this.#interrupt(top, cell, input);
+    steps?.end();
   }
 
   /** This is the hot path. */

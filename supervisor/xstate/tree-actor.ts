@@ -344,6 +344,8 @@ class TreeActor extends PathRef {
       subscription?.unsubscribe();
     };
     const end = this.#refs.guardListener(() => {
+      // The last snapshots of a durable actor may be waiting for their commit.
+      this.#port.root().scope.persistence?.commitNow(this.id);
       unsubscribe();
       const last = this.getSnapshot();
       return last.status === 'error' ? observer.error?.(last.error) : observer.complete?.();

@@ -53,7 +53,7 @@ describe('sendDurably', () => {
     await world[Symbol.asyncDispose]();
   });
 
-  it('rejects with the cause and applies nothing if the event crashes the child', async () => {
+  it('rejects with the cause and applies nothing if the event throws', async () => {
     const { seen, world } = await noted();
     await using _ = world;
     const sent = [add(1), { type: 'throw' }, add(1)].map((event) =>
@@ -185,7 +185,7 @@ describe('sendDurably', () => {
       id: 'slow',
     };
     await world.tree.startChild('root', spec);
-    await world.notify('slow', 'throw');
+    await world.notify('slow', 'crash');
     const sent = world.tree.sendDurably('root/slow', add(1), { id: 'x', timeoutMs: 500 });
     const outcome = outcomeOf(sent);
     await world.clock.advance(700);

@@ -39,12 +39,12 @@ describe('a callback that a batched actor stops', () => {
 });
 
 describe.each(['durable', 'keyed'])('a %s actor', (kind) => {
-  it('cleans up a stopped callback if the step cannot be stored', async () => {
+  it('keeps the callback that a step stops if the step cannot be stored', async () => {
     const seen = [];
     await using app = releases(kind);
     await app.start(parentOf(socketFor(seen)));
     for (const type of ['wake', 'spoil']) await app.send(ACTOR, type);
-    expect(seen.slice(0, 2)).toEqual(['opened', 'closed']);
+    expect(seen).toEqual(['opened']);
   });
 
   it("gets the event that a callback's cleanup sends in a step with an action", async () => {

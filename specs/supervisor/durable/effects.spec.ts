@@ -1,6 +1,6 @@
 /** What the effects of a stored actor see after their commit, and when their delay causes a warning. */
 import { describe, expect, it } from 'vitest';
-import { assign, forwardTo, fromCallback, sendParent, sendTo, toPromise, waitFor } from 'xstate';
+import { forwardTo, fromCallback, sendParent, sendTo, toPromise, waitFor } from 'xstate';
 import { ACTOR, log, machineOf, releases } from '../../support/durable/family.ts';
 
 const orderOf = (onPay, config = {}) =>
@@ -121,13 +121,6 @@ describe.each(['durable', 'keyed'])('in a %s actor', (kind) => {
         ['go', 'other'],
         /tellKid/,
       ],
-      [
-        "an event that a callback's first one should precede",
-        greeted,
-        ['go', 'other'],
-        /start of "greeter" sent own/,
-      ],
-      ['the event that stops its callback', greeted, ['go', 'quit'], /start of "greeter" sent own/],
     ])('causes one warning if it is overtaken by %s', async (_, logic, types, pattern) => {
       expect(await run(logic, ...types, ...types)).toEqual([expect.stringMatching(pattern)]);
     });
@@ -137,24 +130,10 @@ describe.each(['durable', 'keyed'])('in a %s actor', (kind) => {
       ['the machine never handles the other event', sending(sendOwn), ['go', 'unknown']],
       ['only its sender has handled other events', parentOf(log()), ['go', 'other', 'go', 'go']],
       ['its callback starts before the next event', greeted, ['go']],
+      ['the next events wait for its callback', greeted, ['go', 'other', 'quit', 'go', 'quit']],
     ])('causes no warning if %s', async (_, logic, types) => {
       expect(await run(logic, ...types)).toEqual([]);
     });
-  });
-
-  it.each([
-    ['a field', ({ context }) => context.count++],
-    ['a replaced array', ({ context }) => context.log.push('pushed')],
-  ])('a late change of %s in place causes a warning', async (_, change) => {
-    const count = assign({ count: ({ context }) => context.count + 1, log: () => [] });
-    const action = (args) => args.context.count === 150 && change(args);
-    const logic = machineOf({
-      context: { count: 0, log: [] },
-      on: { go: { actions: [action, count] } },
-    });
-    expect(await run(logic, ...Array(160).fill('go'))).toEqual([
-      expect.stringContaining('without `assign`'),
-    ]);
   });
 
   it('an action that listens to a child causes a warning', async () => {

@@ -15,6 +15,7 @@ const KINDS = ['durable', 'batched', 'keyed'];
 const PARENTS = [[], ['invoke'], ['spawn', 'invoke']];
 
 const unstorable = assign({ extra: () => Number.NaN });
+const toItself = sendTo(({ self }) => self, { type: 'inner' });
 const throwing = () => {
   throw new Error('bug');
 };
@@ -45,10 +46,16 @@ const SOURCES = {
     runs: 0,
     log: [],
   },
-  'an event to itself throws': {
+  'an event to itself throws after an outside event': {
+    fault: bug,
+    working: (action) => ({ entry: toItself, on: { inner: { actions: action } } }),
+    runs: 0,
+    log: [],
+  },
+  'an event to itself throws after a timer': {
     fault: bug,
     working: (action) => ({
-      entry: sendTo(({ self }) => self, { type: 'inner' }),
+      after: { 5_000: { actions: toItself } },
       on: { inner: { actions: action } },
     }),
     runs: 0,
@@ -263,7 +270,6 @@ describe('decide', () => {
 
   // prettier-ignore
   it.each([
-    ['outside',    THRICE,                                   'restart',    'restart'],
     ['kept',       ONCE,                                     'restart',    'restart'],
     ['kept',       THRICE,                                   'retry',      'suspend'],
     ['repeated',   ONCE,                                     'restart',    'restart'],

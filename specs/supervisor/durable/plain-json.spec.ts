@@ -52,15 +52,15 @@ describe('a durable snapshot', () => {
     });
   });
 
-  it.each(CASES)('crashes the child at the next write once it contains %s', async (_, make) => {
+  it.each(CASES)('rejects the event after which it contains %s', async (_, make) => {
     const journal = new MemoryJournal();
     await using world = await program(journal, [durable(holding(0, make()))]);
     await world.tree.sendDurably('root/a', { type: 'count' });
     const spoilt = outcomeOf(world.tree.sendDurably('root/a', { type: 'spoil' }));
     expect(await spoilt).toBe(CODE);
     await settle();
-    expect(world.reports.find(({ type }) => type === 'crash')).toMatchObject({
-      reason: { cause: { code: CODE } },
+    expect(world.reports.find(({ type }) => type === 'rejection')).toMatchObject({
+      cause: { code: CODE },
     });
     expect(contextOf(world)).toEqual({ value: 0, count: 1 });
   });

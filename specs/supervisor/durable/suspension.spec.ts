@@ -95,7 +95,7 @@ describe('an outage', () => {
 it('neither resets nor suspends an actor for bad events within its restart limit', async () => {
   await using world = await program(new MemoryJournal(), [durable(walletOf({}))]);
   await deposit(world);
-  for (let left = 6; left > 0; left--) await world.notify('a', 'throw');
+  for (let left = 6; left > 0; left--) await world.notify('a', 'crash');
   expect([contextOf(world), world.told('set_aside')]).toEqual([KEPT, []]);
 });
 
@@ -124,7 +124,7 @@ describe('damage', () => {
     const journal = new MemoryJournal();
     const wallet = durable(walletOf({}), 'snapshot', { backoff: { minMs: 100 } });
     await using world = await program(journal, [wallet]);
-    await world.notify('a', 'throw');
+    await world.notify('a', 'crash');
     journal.tear('root/a');
     const outcome = outcomeOf(deposit(world));
     await world.clock.advance(100);

@@ -110,7 +110,7 @@ describe('a step that never settles', () => {
         outcomes.push(await outcomeOf(world.tree.sendDurably('root/a', count(left))));
       await settle();
       expect(outcomes[1]).toBe('MESH_ERR_SUPERVISOR_CHILD_CRASHED');
-      expect([contextOf(world), world.children()]).toEqual([{ handled: [1, 2] }, ['a:2']]);
+      expect([contextOf(world), world.children()]).toEqual([{ handled: [1, 2] }, ['a:1']]);
     });
 
     it("makes only that event of a keyed actor's batch a dead letter", async () => {

@@ -24,10 +24,6 @@ describe.each([true, false])(
 
     it.each([
       ['by `assign`', { on: { note: { actions: pushing } } }],
-      [
-        'by an action',
-        { on: { note: { actions: ({ context, event }) => context.notes.push(event.text) } } },
-      ],
       ['at the start', { entry: pushing, on: {} }],
     ])('%s stays with its key', async (_, config) => {
       const logic = notebook(config);

@@ -154,14 +154,15 @@ describe.each(['durable', 'keyed'])('an event that throws in a %s actor', (kind)
         own: { actions: [actions, sendParent({ type: 'up' })] },
       };
       const go = { actions: [toSelf('early'), forwardTo('kid')] };
+      const later = { actions: raise({ type: 'go' }, { delay: 0 }) };
       return machineOf(
-        { invoke: { id: 'kid', src: 'kid' }, on: { go, '*': { actions: log() } } },
+        { invoke: { id: 'kid', src: 'kid' }, on: { go, later, '*': { actions: log() } } },
         { kid: machineOf({ id: 'kid', on }) },
       );
     };
     await using app = releases(kind, { logger: () => {} });
     await app.start(logicOf(bug));
-    await app.send(ACTOR, 'go');
+    await app.send(ACTOR, 'later');
     await app.start(logicOf(log()));
     await app.send(ACTOR, 'after');
     await app.tree.advance(60_000);

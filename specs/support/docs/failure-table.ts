@@ -5,10 +5,6 @@ const START = '<!-- Generated: vitest run specs/docs.spec.ts --update -->';
 
 /** The failure, and what becomes of the work that failed. */
 const ROWS: Record<FailureSource, readonly [string, string]> = {
-  outside: [
-    'A guard or `assign` throws on an event.',
-    'The step is undone. The event is rejected or becomes a dead letter. Running calls lose an attempt.',
-  ],
   action: ['A custom action throws.', 'The step stays committed.'],
   kept: [
     "`onDone`, or an event between the actor's machines, throws.",
@@ -30,8 +26,8 @@ function resultOf(source: FailureSource, isKeyed: boolean): string {
   // A supervisor cannot start without a declared child, whatever the table decides.
   if (source === 'start' && !isKeyed) return 'Fails the start';
   for (let tries = 1; tries <= TRIES_MAX; tries++) {
-    // An outside event ends a streak, and a process that dies does not record a crash.
-    const streak = ['outside', 'process', 'start'].includes(source) ? 0 : tries;
+    // A process that dies does not record a crash.
+    const streak = ['process', 'start'].includes(source) ? 0 : tries;
     const verdict = decide({ source, isKeyed, options: {}, streak, repeats: tries });
     // Deaths count only for an actor that has been singled out.
     const when =

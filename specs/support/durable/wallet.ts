@@ -23,6 +23,7 @@ export const walletOf = (bank) =>
         ),
       },
       throw: { actions: assign(() => JSON.parse('')) },
+      crash: { actions: () => JSON.parse('') },
     },
     states: {
       open: { on: { payOut: 'paying', lock: 'locked' } },

@@ -34,8 +34,6 @@ export class Failures {
   }
 
   crashed(actor: LoadedActor, source: FailureSource | undefined, error: string): void {
-    // An outside event is not delivered again.
-    if (source === 'outside') return;
     const { path, slot } = actor;
     const before = this.#all.get(path);
     const isOfAction = source === 'action';

@@ -32,9 +32,9 @@ const doorMachine = setup({
         },
         finish: 'closed',
         throw: {
-          actions: assign(() => {
-            throw new Error('crashed in a turn');
-          }),
+          actions: () => {
+            throw new Error('crashed in an action');
+          },
         },
       },
     },

@@ -252,7 +252,7 @@ describe('a snapshot that crashes the actor on resume', () => {
     await using it = await started(journal);
     for (let at = 0; at < 6; at++) {
       await it.world.clock.advance(10_000);
-      await it.world.notify('a', 'throw');
+      await it.world.notify('a', 'crash');
     }
     expect([contextOf(it.world), journal.quarantined()]).toEqual([{ count: 7 }, []]);
   });
@@ -263,7 +263,6 @@ describe('a crash right after resuming', () => {
   async function resumed(rung: object) {
     const logic = createMachine({
       initial: 'waiting',
-      on: { throw: { actions: assign(() => JSON.parse('')) } },
       states: { waiting: { after: { 100: 'rung' } }, rung },
     });
     const children = [durable(logic)];
@@ -276,12 +275,13 @@ describe('a crash right after resuming', () => {
 
   it('keeps the steps that were committed since, and does not repeat their actions', async () => {
     let rings = 0;
-    await using world = await resumed({ entry: () => rings++ });
-    await world.clock.advance(100);
-    await world.notify('a', 'throw');
-    await world.clock.advance(1000);
-    expect(rings).toBe(1);
+    let tries = 0;
+    const after = { 50: { actions: assign(() => (tries++ === 0 ? JSON.parse('') : {})) } };
+    await using world = await resumed({ entry: () => rings++, after });
+    await world.clock.advance(150);
     expect(world.stored()).toMatchObject({ snapshot: { value: 'rung' }, failures: 1 });
+    await world.clock.advance(1000);
+    expect([rings, tries]).toEqual([1, 2]);
   });
 
   it('does not repeat the action that caused it', async () => {

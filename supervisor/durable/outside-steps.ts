@@ -1,0 +1,184 @@
+/**
+ * The step of an event from outside is tentative until its state has been serialized. If it throws,
+ * or its state cannot be stored, it is undone and the event is rejected, while the actor keeps running.
+ *
+ * A backlog is serialized once. If that fails, its steps are undone and repeated one by one, which
+ * nobody can observe because their effects still wait. What cannot be undone, such as aborting a
+ * promise, waits until its step is final. Anything else that happens to the actor ends the backlog.
+ */
+import type { EventObject } from 'xstate';
+import { CHILD, childPartOf, type Addressed } from '../child-path.ts';
+import type { Cell, Delivery } from '../delivery/cell.ts';
+import { isCommand } from '../delivery/commands.ts';
+import { codedCause } from '../exit-reason.ts';
+import { childPathOf } from '../xstate/child-machines.ts';
+import { isOwn } from '../xstate/shape.ts';
+import type { AwaitedEvent } from './acknowledgements.ts';
+import type { StepMarks } from './commit.ts';
+import type { DurableActor } from './durable-actor.ts';
+
+export interface OutsideStep {
+  readonly cell: Cell;
+  readonly input: Delivery;
+  readonly marks: StepMarks;
+  readonly undoLog: (() => void)[];
+  /** Set unless nobody waits for the event, or it was refused before the machine got it. */
+  awaited: AwaitedEvent | undefined;
+  failure: { readonly error: unknown; readonly childPath?: string | undefined } | undefined;
+  /** Set if the step must be neither repeated nor left tentative. */
+  isLast: boolean;
+}
+
+export class OutsideSteps {
+  /** The step that is running. */
+  open: OutsideStep | undefined = undefined;
+  readonly #actor: DurableActor;
+  #steps: OutsideStep[] = [];
+  #whenFinal: (() => void)[] = [];
+  #isRepeating = false;
+
+  constructor(actor: DurableActor) {
+    this.#actor = actor;
+  }
+
+  /** Called before every step. A start has no input. */
+  begin(cell: Cell, input: Delivery | undefined): void {
+    const { commit, data } = this.#actor;
+    if (input === undefined || !this.#isOutside(cell.top, input)) this.finalize();
+    else {
+      if (this.#steps.length === 0 && this.#actor.defersEffects) data.endShadow();
+      const marks = commit.stepMarks;
+      const [awaited, failure] = [undefined, undefined];
+      this.open = { cell, input, marks, undoLog: [], awaited, failure, isLast: false };
+    }
+    data.step++;
+    data.isDoubtful = false;
+  }
+
+  /** The steps of a thread happen elsewhere. */
+  #isOutside(top: Cell, { source, event }: Delivery): boolean {
+    const { life } = this.#actor;
+    if (top !== life.cell || !life.storesSteps || top.owner?.threadProxy) return false;
+    return !isCommand(event) && !isOwn(source, top.actor);
+  }
+
+  /** Called after every step. */
+  end(): void {
+    const { commit, data, defersEffects } = this.#actor;
+    const step = this.open;
+    if (step === undefined) {
+      if (data.isDue(false) || data.isLarge) data.endShadow();
+      return;
+    }
+
+    this.open = undefined;
+    this.#steps.push(step);
+    if ((step.failure || data.isDue(defersEffects)) && !this.#endShadow()) return;
+
+    if (step.failure) {
+      this.#undo(1);
+      this.#reject(step, step.failure);
+    } else if (step.isLast || this.#isRepeating || data.isDoubtful || data.isLarge) commit.seal();
+    else if (commit.isUnwritable) commit.seal();
+    // Its effects have run, so it must not be repeated.
+    else if (!defersEffects) this.sealed();
+  }
+
+  /** Returns false if the steps were repeated, to find out which of them changes data in place. */
+  #endShadow(): boolean {
+    const { data, commit, persistence, tag, defersEffects } = this.#actor;
+    const changed = data.endShadow();
+    const last = this.#steps.at(-1);
+    if (changed === undefined) return true;
+    if (!changed.isShared || defersEffects) last?.undoLog.push(changed.undo);
+    if (!changed.isShared || !(last?.failure || commit.hasWaitingEffects)) return true;
+
+    persistence.changingInPlace.add(tag.machine);
+    if (!defersEffects || !last) return true;
+    this.#repeat(this.#undo(this.#steps.length));
+    return false;
+  }
+
+  /** Runs `task` once the running step can no longer be undone. */
+  whenFinal(task: () => void): void {
+    if (this.open === undefined) return task();
+    this.#whenFinal.push(task);
+    this.open.undoLog.push(() => this.#whenFinal.pop());
+  }
+
+  /** Like `whenFinal`, for a task that must come before the next step. */
+  afterStep(task: () => void): void {
+    if (this.open) this.open.isLast = true;
+    this.whenFinal(task);
+  }
+
+  /** Ends the backlog. Call this before something happens to the actor between its steps. */
+  finalize(): void {
+    if (this.#steps.length > 0 && this.open === undefined) this.#actor.commit.seal();
+  }
+
+  beforeSeal(): void {
+    if (!this.#endShadow()) this.beforeSeal();
+  }
+
+  /** Called when the state has been serialized. */
+  sealed(): void {
+    if (this.#steps.length === 0) return;
+    this.#steps = [];
+    if (this.#whenFinal.length > 0) for (const task of this.#whenFinal.splice(0)) task();
+  }
+
+  /** Called if the state cannot be stored. Returns false if no outside event can be the cause. */
+  takeBack(error: unknown): boolean {
+    if (this.#steps.length === 0) return false;
+    const { commit, life, defersEffects } = this.#actor;
+    const steps = this.#undo(this.#steps.length);
+    // If this fails too, the actor crashes, and its next incarnation gets the events.
+    commit.seal();
+    const [first] = steps as [OutsideStep];
+    if (!defersEffects || (steps.length === 1 && !life.writeError)) {
+      this.#reject(first, { error });
+      return true;
+    }
+
+    this.#isRepeating = true;
+    this.#repeat(steps);
+    this.#isRepeating = false;
+    return true;
+  }
+
+  #undo(count: number): OutsideStep[] {
+    const { commit, life } = this.#actor;
+    const steps = this.#steps.splice(-count);
+    for (const { undoLog } of steps.toReversed()) for (const undo of undoLog.toReversed()) undo();
+    commit.truncateSteps((steps[0] as OutsideStep).marks);
+    life.failedChildren.length = 0;
+    return steps;
+  }
+
+  #repeat(steps: readonly OutsideStep[]): void {
+    const { acknowledgements, host } = this.#actor.persistence;
+    const { top } = (steps[0] as OutsideStep).cell;
+    const inputs = steps.map(({ cell, input, awaited }) => {
+      if (awaited) acknowledgements.add(input.event, awaited);
+      // A repeated step creates its child machines anew.
+      const path = cell.parent && childPathOf(cell);
+      if (path) (input.event as Addressed)[CHILD] = childPartOf(path);
+      return [path ? top : cell, input] as const;
+    });
+    host.run(top, () => top.host.deliverAgain(inputs));
+  }
+
+  #reject({ cell, input, awaited }: OutsideStep, failure: Failure): void {
+    const { path, persistence } = this.#actor;
+    persistence.host.reportRejection({ cell, event: input.event, ...failure }, !!awaited);
+    awaited?.reject(codedCause(path, failure.error));
+  }
+}
+
+type Failure = NonNullable<OutsideStep['failure']>;
+
+export interface Rejection extends Failure {
+  readonly cell: Cell;
+  readonly event: EventObject;
+}
