@@ -136,10 +136,35 @@ export function outcomesSuite(path, start) {
     const second = await start();
     for (const id of ['a', 'b'])
       await expect(ask(second, 'close', id)).rejects.toMatchObject(reused);
-    expect(await apply(second, 'close', 'a')).toMatchObject({ isDuplicate: true });
     await ask(second, 'close', 'c');
     await expect(ask(second, 'byHand', 'c')).rejects.toMatchObject(reused);
   });
+
+  it.each(['stored', 'applied'])(
+    'refuses an event until %s whose id belongs to another event type',
+    async (wait) => {
+      const reused = { code: 'MESH_ERR_JOURNAL_EVENT_REFUSED', details: { reason: 'id_reused' } };
+      const send = (tree, type, id) =>
+        tree.sendDurably(path, { type }, { ...LONG, id, until: wait });
+      const first = await start();
+      const together = ['add', 'close', 'add'].map((type) => send(first, type, 'a'));
+      expect(await Promise.allSettled(together)).toMatchObject([
+        { value: { isDuplicate: false } },
+        { reason: reused },
+        { value: { isDuplicate: true } },
+      ]);
+      await ask(first, 'add', 'b');
+      await first.stop();
+
+      const second = await start();
+      for (const id of ['a', 'b']) {
+        await expect(send(second, 'close', id)).rejects.toMatchObject(reused);
+        expect(await send(second, 'add', id)).toMatchObject({ isDuplicate: true });
+      }
+      expect(await ask(second, 'close', 'c')).toMatchObject({ count: 2 });
+      await expect(send(second, 'add', 'c')).rejects.toMatchObject(reused);
+    },
+  );
 
   it('refuses an unknown `until`', async () => {
     const tree = await start();

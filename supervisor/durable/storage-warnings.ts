@@ -1,7 +1,5 @@
 /** Warns about values that storage changes, and about calls that do less than they seem to. */
-import type { Clock } from '../../machines/kernel/clock.ts';
 import type { Cell } from '../delivery/cell.ts';
-import { LimitedWarnings } from '../delivery/warnings.ts';
 import type { Logger } from '../ports.ts';
 import { snapshotOf } from '../xstate/internals.ts';
 import { isMachine } from '../xstate/shape.ts';
@@ -20,13 +18,11 @@ export class StorageWarnings {
   /** Set in a test tree, and called whenever an actor's state has been serialized. */
   onStored: ((machine: string, cell: Cell) => void) | undefined;
   readonly #logger: Logger | undefined;
-  readonly #reusedIds: LimitedWarnings;
   readonly #subjects = new Set<string>();
   readonly #checkedMachines = new WeakSet<object>();
 
-  constructor(logger: Logger | undefined, clock: Clock) {
+  constructor(logger: Logger | undefined) {
     this.#logger = logger;
-    this.#reusedIds = new LimitedWarnings(logger, clock);
   }
 
   once(subject: string, message: string): void {
@@ -103,13 +99,5 @@ export class StorageWarnings {
         problem,
         `Check ${path}, ${problem}. To change the stored actors, use \`migrate\`.`,
       );
-  }
-
-  reusedId(path: string, id: string, type: string): void {
-    this.#reusedIds.warn(
-      `${type} ${path} ${id}`,
-      () =>
-        `The event ${type} for ${path} was discarded as a duplicate, but its id ${JSON.stringify(id)} belongs to an event of another type. Give each event its own id.`,
-    );
   }
 }

@@ -25,7 +25,6 @@ import {
 } from './search/search-machine.ts';
 import { pathTo, type Visit } from './search/steps.ts';
 import { deadTransitions, transitionsOf } from './uncovered.ts';
-import { VirtualClock } from './virtual-clock.ts';
 
 /** A schema that is stricter than the machine's own actions would stop its next release. */
 function warnOfSchema(machine: AnyStateMachine, visit: Visit, warnings: StorageWarnings): void {
@@ -78,7 +77,7 @@ export function ownTests(
   const dead = deadTransitions(machine);
   const whyUncovered = searchCoverage.whyUncovered();
 
-  const warnings = new StorageWarnings(processLogger, new VirtualClock());
+  const warnings = new StorageWarnings(processLogger);
   const cases: ModelTest[] = [];
   const skipped: string[] = [];
   const testOf = (name: string, visits: readonly Visit[], failure?: Error): ModelTest => {
