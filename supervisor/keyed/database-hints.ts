@@ -18,6 +18,11 @@ export const isTimeout = (error: unknown): boolean =>
 
 /** The texts are those of drivers, poolers and servers. The first match applies. */
 const HINTS: readonly (readonly [RegExp, string])[] = [
+  [/require_auth/, 'Check require_auth or PGREQUIREAUTH, and the method in pg_hba.conf.'],
+  [
+    /client certificate|certificate authentication|PGSSLKEY|^ERR_OSSL|^ERR_SSL_.*ALERT_(UNKNOWN_CA|.*CERTIFICATE)/,
+    'Check the client certificate in sslcert or PGSSLCERT, its key in sslkey or PGSSLKEY, and sslpassword.',
+  ],
   [
     /^28P01|password authentication|SASL/,
     'Check the user and password in the URL, and percent-encode special characters.',
@@ -48,7 +53,10 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
     'The database is corrupt. Check its disk, and restore a backup.',
   ],
   [/does not support SSL/, 'Enable TLS on the server, or remove sslmode from the URL.'],
-  [/^ERR_TLS_CERT_ALTNAME/, "Use a host name that is in the server's certificate."],
+  [
+    /^ERR_TLS_CERT_ALTNAME/,
+    "Use a host name that is in the server's certificate, and sslrootcert=FILE for a private CA. To accept any server, use sslmode=no-verify.",
+  ],
   [/^CERT_HAS_EXPIRED/, "Renew the server's certificate, and check this computer's clock."],
   [
     /^CERT_REVOKED|CRL/,
@@ -56,7 +64,7 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /certificate/,
-    "Add sslrootcert=FILE to the URL, with the CA certificate of the database's provider. It replaces PGSSLROOTCERT and ~/.postgresql/root.crt.",
+    "Add sslrootcert=FILE to the URL, with the CA certificate of the database's provider. It replaces PGSSLROOTCERT and ~/.postgresql/root.crt. To accept any server, use sslmode=no-verify.",
   ],
   [/^(ENOENT|EACCES).*, open /, 'Check that the file exists, and that this user may open it.'],
   [/ENOTFOUND|EAI_AGAIN/, 'Check the host name in the URL, and DNS.'],

@@ -63,7 +63,7 @@ export async function openKeyedTree(
     checkAllDurableKeyed(spec, spec.id);
     // Opening the store begins the wait for a killed predecessor, so the other modules load afterwards.
     const { openPostgresStore } = await import('../postgres/store.postgres.ts');
-    store = await openPostgresStore(postgres, logger && { logger });
+    store = await openPostgresStore(postgres);
 
     const { name, leaseMs, owns, idleMs } = postgres;
     const shared = await join({

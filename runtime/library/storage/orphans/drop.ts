@@ -47,13 +47,9 @@ export async function dropInSqlite(db: Database, kind: string): Promise<void> {
   db.transaction(() => UNREGISTER.forEach(run));
 }
 
-export async function dropInPostgres(
-  { url, schema }: PostgresJournal,
-  kind: string,
-  logger?: Logger,
-) {
+export async function dropInPostgres({ url, schema }: PostgresJournal, kind: string) {
   const { connectTo } = await import('../postgres/connections.postgres.ts');
-  const connections = await connectTo(url, schema, logger && { logger });
+  const connections = await connectTo(url, schema);
   const deletes = async (sql: string): Promise<boolean> => {
     const any = `WITH deleted AS (${sql} RETURNING 1) SELECT FROM deleted LIMIT 1`;
     return (await connections.writeSlowly(any, kind)).length > 0;

@@ -65,7 +65,7 @@ export async function startOnPostgres(
     const drop = async (): Promise<void> => {
       // A process whose lease has expired could otherwise still commit.
       await store.evict();
-      await dropInPostgres(postgres, path, options.logger);
+      await dropInPostgres(postgres, path);
       logDropped(options.logger, path);
     };
     const isUnused = async () =>
