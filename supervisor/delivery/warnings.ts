@@ -27,6 +27,7 @@ const EXPLANATIONS: Readonly<Record<DeadLetterReason, string>> = {
   supervisor: 'a supervisor does not accept events.',
   ended: 'that actor, or its tree, had stopped.',
   unhandled: 'that actor exited before it handled the event.',
+  rejected: 'its step failed, and was undone.',
   mailbox_full:
     'too many events are waiting. Send more slowly, for example by awaiting `sendDurably` or `ask`. ' +
     '`tree.deadLetters` counts all dropped events.',
