@@ -257,6 +257,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await sharedBy(2);
     await sendAll(client, add(1));
     await sendAll(a, { type: 'tell', to: ORDER, item: 2 });
+    await client.read(ORDER);
     await waitFor(client.actor(ORDER), ({ context }) => context.items.length === ORDERS.length);
     const awake = [a, b, client].map((tree) => tree.countChildren('shop/order').active);
     expect([awake[0] + awake[1], awake.indexOf(0)]).toEqual([ORDERS.length + 1, 2]);
