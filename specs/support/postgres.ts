@@ -19,6 +19,18 @@ export const initdb = programOnPath('initdb') ?? globSync('/usr/lib/postgresql/*
 /** The program itself, because Debian's wrapper takes longer than a connection. */
 export const psql = initdb && join(dirname(realpathSync(initdb)), 'psql');
 
+/**
+ * Settings that change what a server prints, and so must not change a result. Supabase rounds floats
+ * like this, and administrators set the others.
+ */
+const PRINTING = {
+  extra_float_digits: 0,
+  bytea_output: 'escape',
+  DateStyle: 'ISO, DMY',
+  IntervalStyle: 'sql_standard',
+  TimeZone: 'Asia/Kathmandu',
+};
+
 const idOfNobody = (flag: string) => Number(execFileSync('id', [flag, 'nobody']));
 
 /** What to put before a command that refuses to run as root. It may write to `folder`. */
@@ -59,7 +71,7 @@ export async function startPostgres({
   if (standbyOf) await run('pg_basebackup', '-d', standbyOf, '-R', '-c', 'fast', '--no-sync');
   else await run('initdb', '--username=mesh', '--auth=trust', '--no-sync', '--no-locale', '-EUTF8');
   const own = { listen_addresses: host, port, unix_socket_directories: '', fsync: 'off' };
-  for (const [name, value] of Object.entries({ ...own, ...settings }))
+  for (const [name, value] of Object.entries({ ...own, ...PRINTING, ...settings }))
     appendFileSync(join(data, 'postgresql.conf'), `${name} = '${value}'\n`);
   appendFileSync(join(data, 'pg_hba.conf'), 'host all all samenet trust\n');
   const pidFile = join(data, 'postmaster.pid');

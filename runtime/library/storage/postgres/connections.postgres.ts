@@ -10,6 +10,7 @@ import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts
 import { DatabaseFailure, STATEMENT_TIMEOUT } from '../../../../supervisor/keyed/database-hints.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import { systemClock } from '../../../system/clock.system.ts';
+import { parseExact } from './floats.postgres.ts';
 import { secure } from './tls.postgres.ts';
 import { parseConnectionUrl } from './url.postgres.ts';
 
@@ -102,10 +103,11 @@ export async function connectTo(
   const pg = await loadPg();
   const closing = new AbortController();
   const sockets = new Set<Socket>();
-  const { INT2, INT4, INT8, FLOAT8, NUMERIC, BOOL, JSON: JSON_TYPE } = pg.types.builtins;
+  const { INT2, INT4, INT8, FLOAT8, NUMERIC, BIT, BOOL, JSON: JSON_TYPE } = pg.types.builtins;
   // Use private type parsers, because the application may override the global ones in `pg`.
   const parsers = new Map<number, (text: string) => unknown>([
     ...[INT2, INT4, INT8, FLOAT8, NUMERIC].map((type) => [type, Number] as const),
+    [BIT, parseExact],
     [BOOL, (text) => text === 't'],
     [JSON_TYPE, JSON.parse],
   ]);
