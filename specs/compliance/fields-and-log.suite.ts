@@ -119,6 +119,19 @@ export function fieldsAndLogSuite(journalOf) {
         });
     });
 
+    it('find the actors that match several fields', async () => {
+      const fields = { customer: ({ context }) => context.customer, state: ({ value }) => value };
+      await restart({ fields });
+      await Promise.all([set(1, 'ann'), set(2, 'ann'), set(3, 'bob')]);
+      for (const key of [2, 3]) await apply(key, { type: 'close' });
+
+      const where = { customer: 'ann', state: 'closed' };
+      expect(await keys({ where })).toEqual(['2']);
+      expect(await tree.cluster.pause({ supervisor: 'order', where })).toMatchObject({
+        applied: 1,
+      });
+    });
+
     it('rebuild the index and mark the gap after a release without the options', async () => {
       await restart();
       await Promise.all([set(1, 'ann'), set(2, 'ann')]);

@@ -55,6 +55,10 @@ function projectFileOf(words: readonly string[]): string {
 
 function validateTarget(target: Target): Target {
   const { host, from, args } = target;
+  if (/^--host(=|$)/.test(args[0] ?? ''))
+    throw cliError('MESH_ERR_CLI_USAGE', '--host selects a server twice.', {
+      hint: 'Pass it once.',
+    });
   if (host !== '' && !/^-|[\s\0]/.test(host) && args.length > 0) return target;
   throw cliError(
     'MESH_ERR_CLI_USAGE',

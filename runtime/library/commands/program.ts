@@ -119,7 +119,7 @@ export function buildParser<Input>(
       throw new CommanderError(0, 'commander.version', '');
     })
     .addHelpText('after', ({ error }) => (error ? '' : `\n${program.footer}`));
-  for (const option of program.globalOptions) parser.addOption(optionOf(option));
+  for (const option of program.globalOptions) addOption(parser, option);
 
   for (const spec of program.commands) {
     const command = addCommand(program, parser, spec);
@@ -138,7 +138,7 @@ function addCommand<Input>(
   const [first = '', second] = spec.name.split(' ');
   const command = createCommand(program, second ?? first, spec.summary);
   for (const { name, summary } of spec.args ?? []) command.argument(name, summary);
-  for (const option of spec.options ?? []) command.addOption(optionOf(option));
+  for (const option of spec.options ?? []) addOption(command, option);
   if (spec.examples !== undefined)
     command.addHelpText('after', ['\nExamples:', ...spec.examples].join('\n  '));
   if (program.shownGroups?.[first] !== undefined)
@@ -177,19 +177,32 @@ function createCommand<Input>(program: Program<Input>, name: string, summary: st
     });
 }
 
-function optionOf(spec: OptionSpec): Option {
+function addOption(command: Command, spec: OptionSpec): void {
   const option = new Option(
     spec.flags,
     spec.summary + (spec.isRequired === true ? ' (required)' : ''),
   );
-  if (spec.isList === true || spec.isRepeated === true)
+  const mayRepeat = spec.isList === true || spec.isRepeated === true;
+  if (mayRepeat)
     option.argParser((value, before) =>
       typeof before === 'string' ? `${before}${spec.isList === true ? ',' : '\0'}${value}` : value,
     );
   if (spec.isHidden === true) option.hideHelp();
   if (spec.choices !== undefined) option.choices(spec.choices);
   if (spec.isRequired === true) option.makeOptionMandatory();
-  return option;
+  command.addOption(option);
+  if (!mayRepeat) refuseSecondValue(command, option);
+}
+
+/** Commander would keep only the last value. A repeat of the same one loses nothing. */
+function refuseSecondValue(command: Command, option: Option): void {
+  const values = new Set<unknown>();
+  command.on(`option:${option.name()}`, (value: unknown) => {
+    if (values.add(value).size === 1) return;
+    throw commandError('MESH_ERR_CLI_USAGE', `--${option.name()} has two different values.`, {
+      hint: 'Pass it once.',
+    });
+  });
 }
 
 function shownName<Input>({ shownGroups }: Program<Input>, command: Command): string {

@@ -26,6 +26,8 @@ export type Command =
       readonly isHeld?: boolean | undefined;
       /** For a group, the value that one of the actor's `fields` must still have. */
       readonly field?: FieldValue | undefined;
+      /** Further such values. A process of 0.6.0 checks only `field`. */
+      readonly otherFields?: readonly FieldValue[] | undefined;
       /** For a group, the time by which the actor must have entered its state. See `skipTooRecent`. */
       readonly untilMs?: number | undefined;
     }

@@ -1,63 +1,43 @@
 /** The `mesh cluster` commands that find, show and change keyed actors. */
+import { hash } from 'node:crypto';
 import { CodedError, codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { plainValue } from '../../../../machines/kernel/terminal-text.ts';
 import { actorPathOf } from '../../../../supervisor/child-path.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import { BATCH_MAX } from '../../../../supervisor/keyed/store.ts';
-import { isInState } from '../../../../supervisor/durable/state-label.ts';
-import type {
-  ActorFilter,
-  ActorQuery,
-  CommandReport,
-  Repair,
-} from '../../../../supervisor/index.ts';
+import type { CommandReport, Repair } from '../../../../supervisor/index.ts';
 import { fileError } from '../../../system/file-errors.ts';
 import { readTypedJson } from '../../../system/saved-text.ts';
 import type { ClusterClient } from '../../storage/keyed/file-requests.ts';
+import { applyTo, selectionOf, type BulkCommand } from '../../storage/keyed/selection.ts';
 import { prepareToActAsOwner } from '../journal/act-as-owner.ts';
 import type { Invocation, Run } from '../command.ts';
 import { asCoded, commandError } from '../errors.ts';
-import { count as countOption, milliseconds, text } from '../option-values.ts';
+import { count as countOption, text } from '../option-values.ts';
 import { age, counted, duration } from '../output/format.ts';
 import { table } from '../output/table.ts';
+import { filterOf, whereOf } from './filters.ts';
 import { DUMP_HINT, repairFromBackup, splitBackup } from './from-backup.ts';
 import { locationOf, withCluster } from './open-journal.ts';
 import { warnOfUnknownState } from './unknown-state.ts';
 import { explainActor, formatEvent, formatExplanation } from './why.ts';
 
-const AGE_MS_MAX = 100 * 365 * 24 * 3_600_000;
+/** Short enough to type, and long enough that two selections never have the same code. */
+const CODE_CHARS = 10;
 const LIMIT_DEFAULT = 100;
 const NOT_FOUND = 'MESH_ERR_CLUSTER_NOT_FOUND';
-
-/** Returns undefined if no filter option is given. */
-export function filterOf(invocation: Invocation): ActorFilter | undefined {
-  const { state, suspended } = invocation.options;
-  const filter = {
-    state: text(state),
-    suspended: suspended === true || undefined,
-    olderThanMs: milliseconds(invocation, 'olderThan', AGE_MS_MAX),
-  };
-  return Object.values(filter).some((value) => value !== undefined) ? filter : undefined;
-}
-
-function whereOf({ options }: Invocation): Pick<ActorQuery, 'where'> | undefined {
-  if (options['where'] === undefined) return undefined;
-  const [, field, value = ''] = /^([^=]+)=(.*)$/s.exec(text(options['where']) ?? '') ?? [];
-  if (field) return { where: { [field]: value } };
-  throw commandError('MESH_ERR_CLI_USAGE', '--where must be FIELD=VALUE, such as customer=ann.');
-}
 
 async function supervisorsOf(
   cluster: ClusterClient,
   { options }: Invocation,
-  field?: string,
+  wanted: readonly string[] = [],
 ): Promise<string[]> {
   const selected = text(options['supervisor']);
   if (selected !== undefined) return [selected];
 
-  const releases = field === undefined ? [] : await cluster.releases();
-  let indexed = releases.filter(({ fields }) => fields?.includes(field ?? ''));
+  const releases = wanted.length === 0 ? [] : await cluster.releases();
+  let indexed = releases.filter(({ fields }) => wanted.every((name) => fields?.includes(name)));
   // The error for an unknown field then lists the known ones.
   if (indexed.length === 0) indexed = releases.filter(({ fields }) => fields?.length);
   const supervisors = indexed.length > 0 ? indexed : (await cluster.overview()).supervisors;
@@ -137,11 +117,11 @@ export function listActors(invocation: Invocation): Promise<void> {
     ...(calls === true && { calls }),
     ...(failing === true && { failing }),
   };
-  const [field] = Object.keys(page.where ?? {});
+  const fields = Object.keys(page.where ?? {});
   return withCluster(invocation, async (cluster) => {
     await warnOfUnknownState(cluster, invocation);
     const rows = [];
-    for (const supervisor of await supervisorsOf(cluster, invocation, field))
+    for (const supervisor of await supervisorsOf(cluster, invocation, fields))
       if (rows.length < limit)
         rows.push(...(await cluster.list(supervisor, { ...page, limit: limit - rows.length })));
     print(
@@ -239,67 +219,54 @@ function report({ out }: Invocation, result: CommandReport, done: string, noun: 
   );
 }
 
-function assertConfirmed({ options }: Invocation, verb: string, total: number, noun: string): void {
-  if (options['yes'] === true) return;
+const nounOf = ({ command }: BulkCommand): string =>
+  command === 'replay' ? 'dead letter' : 'actor';
+
+/** Without --yes, it only counts, unless --confirm has the code of what it has counted. */
+async function applyIfConfirmed(
+  cluster: ClusterClient,
+  { options }: Invocation,
+  bulk: BulkCommand,
+) {
+  const confirmed = text(options['confirm']);
+  if (confirmed === undefined && options['yes'] === true) return cluster[bulk.command](bulk.target);
+
+  const only = await selectionOf(cluster, bulk);
+  const code = hash('sha256', JSON.stringify([bulk.command, only])).slice(0, CODE_CHARS);
+  if (confirmed === code) return applyTo(cluster, bulk, { only });
+
+  const lead = confirmed === undefined ? '' : 'The selection has changed since it was counted. ';
   throw commandError(
     'MESH_ERR_CLI_USAGE',
-    `This would ${verb} ${counted(total, noun)}. Nothing was changed.`,
+    `${lead}This would ${bulk.command} ${counted(only.length, nounOf(bulk))}. Nothing was changed.`,
     {
-      hint: 'Add --yes to confirm.',
+      hint: `To ${bulk.command} exactly these, use --confirm ${code}. To ${bulk.command} whatever matches by then, use --yes.`,
     },
   );
 }
 
-/** Without --yes, a command with a filter only counts. */
-const accessOf = ({ options }: Invocation) => (options['yes'] === true ? 'write' : 'read');
-
-type Verb = 'pause' | 'resume' | 'retry' | 'delete';
-
-async function countSelected(cluster: ClusterClient, verb: Verb, path: string, filter: ActorQuery) {
-  if (filter.where) {
-    let total = 0;
-    for (let after = ''; ;) {
-      const page = await cluster.list(path, { ...filter, after, limit: BATCH_MAX });
-      total += page.length;
-      if (page.length < BATCH_MAX) return total;
-      after = page.at(-1)?.path ?? '';
-    }
-  }
-
-  // Without a state, the age counts from the last change of any state, as it does for `delete`.
-  const { state } = filter;
-  const isAnyChange = verb === 'delete' && filter.olderThanMs !== undefined;
-  const groups = await cluster.count(path, isAnyChange ? { ...filter, state: undefined } : filter);
-  return groups
-    .filter((group) => state === undefined || isInState(group.state, state))
-    .reduce((sum, group) => sum + group.actors, 0);
+function runBulk(invocation: Invocation, bulk: BulkCommand, done: string): Promise<void> {
+  const { yes, confirm } = invocation.options;
+  const use = async (cluster: ClusterClient) =>
+    report(invocation, await applyIfConfirmed(cluster, invocation, bulk), done, nounOf(bulk));
+  return withActor(invocation, use, (yes ?? confirm) === undefined ? 'read' : 'write');
 }
 
 const commandOf =
-  (verb: Verb, done: string): Run =>
+  (command: Exclude<BulkCommand['command'], 'replay'>, done: string): Run =>
   (invocation) => {
     const { path = '' } = invocation.args;
     const where = whereOf(invocation);
     const filter = where ? { ...filterOf(invocation), ...where } : filterOf(invocation);
     if (filter && filter.state === undefined && !filter.suspended && !where)
       throw commandError('MESH_ERR_CLI_USAGE', '--older-than also needs --state or --suspended.');
-    if (filter && verb === 'resume') Object.assign(filter, { suspended: true });
+    if (filter && command === 'resume') Object.assign(filter, { suspended: true });
+    if (filter)
+      return runBulk(invocation, { command, target: { ...filter, supervisor: path } }, done);
 
-    return withActor(
-      invocation,
-      async (cluster) => {
-        if (filter)
-          assertConfirmed(
-            invocation,
-            verb,
-            await countSelected(cluster, verb, path, filter),
-            'actor',
-          );
-        const result = await cluster[verb](filter ? { ...filter, supervisor: path } : path);
-        report(invocation, result, done, 'actor');
-      },
-      filter ? accessOf(invocation) : 'write',
-    );
+    const use = async (cluster: ClusterClient) =>
+      report(invocation, await cluster[command](path), done, 'actor');
+    return withActor(invocation, use, 'write');
   };
 
 export const pause = commandOf('pause', 'Paused');
@@ -307,36 +274,18 @@ export const resume = commandOf('resume', 'Resumed');
 export const retry = commandOf('retry', 'Retried');
 export const remove = commandOf('delete', 'Deleted');
 
-async function countDeadLetters(cluster: ClusterClient, path: string, filter: ActorFilter) {
-  let total = 0;
-  let after = 0;
-  for (;;) {
-    const page = await cluster.deadLetters(path, { ...filter, after, limit: BATCH_MAX });
-    total += page.length;
-    if (page.length < BATCH_MAX) return total;
-    after = page.at(-1)?.seq ?? 0;
-  }
-}
-
 export const replay: Run = (invocation) => {
   const { target = '' } = invocation.args;
-  const filter = filterOf(invocation) ?? (invocation.options['all'] === true ? {} : undefined);
-  return withActor(
-    invocation,
-    async (cluster) => {
-      if (filter && invocation.options['yes'] !== true) {
-        const total = await countDeadLetters(cluster, target, filter);
-        assertConfirmed(invocation, 'replay', total, 'dead letter');
-      }
+  const filter = filterOf(invocation);
+  if (filter || invocation.options['all'] === true) {
+    const group = { ...filter, supervisor: target };
+    return runBulk(invocation, { command: 'replay', target: group }, 'Replayed');
+  }
 
-      const numberOrPath = /^\d+$/.test(target) ? Number(target) : target;
-      const result = await cluster.replay(
-        filter ? { ...filter, supervisor: target } : numberOrPath,
-      );
-      report(invocation, result, 'Replayed', 'dead letter');
-    },
-    filter ? accessOf(invocation) : 'write',
-  );
+  const numberOrPath = /^\d+$/.test(target) ? Number(target) : target;
+  const use = async (cluster: ClusterClient) =>
+    report(invocation, await cluster.replay(numberOrPath), 'Replayed', 'dead letter');
+  return withActor(invocation, use, 'write');
 };
 
 export const repair: Run = async (given) => {

@@ -10,17 +10,24 @@ const SCHEMA: OptionSpec = {
   flags: '--schema <name>',
   summary: 'PostgreSQL schema (default mesh)',
 };
+/** An actor must match each use of a filter. */
 const FILTER: readonly OptionSpec[] = [
-  { flags: '--state <state>', summary: 'select the actors in this state or its substates' },
+  {
+    flags: '--state <state>',
+    summary: 'select the actors in this state or its substates',
+    isRepeated: true,
+  },
   { flags: '--suspended', summary: 'select suspended and paused actors' },
   {
     flags: '--older-than <time>',
     summary: 'select the actors that entered their state at least this long ago',
+    isRepeated: true,
   },
 ];
 const WHERE: OptionSpec = {
   flags: '--where <field=value>',
   summary: 'select the actors with this value in one of their `fields`',
+  isRepeated: true,
 };
 const SUPERVISOR: OptionSpec = {
   flags: '--supervisor <path>',
@@ -30,7 +37,10 @@ const LIMIT: OptionSpec = {
   flags: '--limit <count>',
   summary: 'page size, at most 1000 (default 100)',
 };
-const YES: OptionSpec = { flags: '--yes', summary: 'confirm a change to all selected actors' };
+const CONFIRMATIONS: readonly OptionSpec[] = [
+  { flags: '--confirm <code>', summary: 'change exactly what an earlier run has counted' },
+  { flags: '--yes', summary: 'change whatever matches now, without counting first' },
+];
 
 const actors = () => import('./actors.ts');
 
@@ -121,7 +131,12 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       },
       JOURNAL,
     ],
-    options: [...FILTER, ...(verb === 'pause' || verb === 'retry' ? [WHERE] : []), YES, SCHEMA],
+    options: [
+      ...FILTER,
+      ...(verb === 'pause' || verb === 'retry' ? [WHERE] : []),
+      ...CONFIRMATIONS,
+      SCHEMA,
+    ],
     examples: [
       `mesh cluster ${verb} shop/order/42`,
       `mesh cluster ${verb} shop/order ${filter} --yes`,
@@ -170,7 +185,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     options: [
       ...FILTER,
       { flags: '--all', summary: "select all of the supervisor's actors" },
-      YES,
+      ...CONFIRMATIONS,
       SCHEMA,
     ],
     examples: ['mesh cluster replay 17', 'mesh cluster replay shop/order --all --yes'],

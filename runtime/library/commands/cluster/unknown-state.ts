@@ -6,6 +6,7 @@ import { statesOf, type Chart } from '../../charts/chart.ts';
 import type { ClusterClient } from '../../storage/keyed/file-requests.ts';
 import type { Invocation } from '../command.ts';
 import { text } from '../option-values.ts';
+import { stateOf } from './filters.ts';
 
 /** The labels of actors without a readable state. */
 const OTHER_LABELS = [UNKNOWN_STATE, 'done'];
@@ -20,10 +21,10 @@ function statesAt({ chart, childStates }: StoredRelease, level: number) {
 /** `path` is that of a keyed supervisor or of one of its actors. Without it, any machine may have the state. */
 export async function warnOfUnknownState(
   cluster: ClusterClient,
-  { options, out }: Invocation,
-  path = text(options['supervisor']),
+  invocation: Invocation,
+  path = text(invocation.options['supervisor']),
 ): Promise<void> {
-  const query = text(options['state']);
+  const query = stateOf(invocation);
   if (query === undefined || OTHER_LABELS.includes(query)) return;
   const releases = (await cluster.releases()).filter(
     (release) => path === undefined || `${path}/`.startsWith(`${release.path}/`),
@@ -38,7 +39,7 @@ export async function warnOfUnknownState(
       const nested = known.find((one) => one.endsWith(`.${state}`));
       const hint = nested ? ` (did you mean ${nested}?)` : suggestionFor(state, known);
       const owners = releases.map((release) => release.path).join(' or ');
-      out.warn(
+      invocation.out.warn(
         `No ${level > 0 ? 'child ' : ''}machine of ${owners} has the state ${state}${hint}.`,
       );
     }

@@ -17,9 +17,19 @@ const TARGET = z.union([
   }),
 ]);
 
+const COUNTED = z.array(z.union([z.string(), z.int()])).optional();
+
 const COMMAND = z.discriminatedUnion('command', [
-  z.strictObject({ command: z.enum(['pause', 'resume', 'retry', 'delete']), target: TARGET }),
-  z.strictObject({ command: z.literal('replay'), target: z.union([TARGET, z.int()]) }),
+  z.strictObject({
+    command: z.enum(['pause', 'resume', 'retry', 'delete']),
+    target: TARGET,
+    counted: COUNTED,
+  }),
+  z.strictObject({
+    command: z.literal('replay'),
+    target: z.union([TARGET, z.int()]),
+    counted: COUNTED,
+  }),
   z.strictObject({
     command: z.literal('repair'),
     target: z.string(),

@@ -103,8 +103,13 @@ export type KeyedCommand =
   | {
       readonly command: 'pause' | 'resume' | 'retry' | 'delete';
       readonly target: string | ActorGroup;
+      readonly counted?: CommandPreview['counted'];
     }
-  | { readonly command: 'replay'; readonly target: string | ActorGroup | number }
+  | {
+      readonly command: 'replay';
+      readonly target: string | ActorGroup | number;
+      readonly counted?: CommandPreview['counted'];
+    }
   | {
       readonly command: 'repair';
       readonly target: string;
@@ -115,6 +120,8 @@ export type KeyedCommand =
 export interface CommandPreview {
   /** The number of selected actors, or of dead letters for `replay`. */
   readonly count: number;
+  /** Their paths or numbers. The command for a group must send them back, and changes no others. */
+  readonly counted?: readonly (string | number)[] | undefined;
   /** Whether counting stopped at a limit. */
   readonly hasMore?: boolean;
   /** For `repair`, the current revision and its snapshot as JSON, with secrets masked. */

@@ -3,6 +3,7 @@ import { forgetCounts } from '../../../../supervisor/keyed/admin/state-counts.ts
 import type { Cluster, CommandReport, Tree } from '../../../../supervisor/index.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { detailedChartOf } from '../../charts/action-text.ts';
+import { applyTo, selectionOf } from '../../storage/keyed/selection.ts';
 import { inspectError } from '../errors.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
 import type { CommandPreview, KeyedCommand, StoredActorView } from '../ui/views.types.ts';
@@ -11,7 +12,9 @@ import { masked, unmasked } from './masked-snapshot.ts';
 
 const DEAD_LETTERS_SHOWN = 20;
 const LOG_PAGE = 200;
-const DEAD_LETTERS_COUNTED = 1000;
+/** The limits of one confirmation, whose list must fit in a request to the mesh. */
+const COUNTED_MAX = 10_000;
+const COUNTED_BYTES_MAX = 768 * 1024;
 /** Shorter than the web server's timeout, so that the user learns that a command is still queued. */
 const OPTIONS = { timeoutMs: 10_000 };
 
@@ -64,15 +67,13 @@ export async function previewOf(
 ): Promise<CommandPreview> {
   const cluster = clusterOf(tree);
   if (typeof target === 'number') return { count: 1 };
-  const { supervisor, ...filter } = typeof target === 'string' ? { supervisor: target } : target;
-  if (command === 'replay') {
-    const page = { ...filter, limit: DEAD_LETTERS_COUNTED };
-    const { length } = await cluster.deadLetters(supervisor, page);
-    return { count: length, hasMore: length === DEAD_LETTERS_COUNTED };
-  }
-  if (typeof target !== 'string') {
-    const counts = await cluster.count(supervisor, filter);
-    return { count: counts.reduce((sum, { actors }) => sum + actors, 0) };
+  if (command === 'replay' || (command !== 'repair' && typeof target !== 'string')) {
+    const selection = await selectionOf(cluster, { command, target }, COUNTED_MAX);
+    let bytes = 0;
+    const fits = (item: unknown) =>
+      (bytes += Buffer.byteLength(JSON.stringify(item))) <= COUNTED_BYTES_MAX;
+    const counted = selection.slice(0, COUNTED_MAX).filter(fits);
+    return { count: counted.length, counted, hasMore: selection.length > counted.length };
   }
   if (command !== 'repair') return { count: 1 };
   const { rev, snapshot } = await cluster.get(target);
@@ -102,8 +103,17 @@ export async function runCommand(
 }
 
 async function apply(cluster: Cluster, order: KeyedCommand): Promise<CommandReport> {
-  if (order.command === 'replay') return cluster.replay(order.target, OPTIONS);
-  if (order.command !== 'repair') return cluster[order.command](order.target, OPTIONS);
+  if (order.command !== 'repair') {
+    const { command, target, counted: only } = order;
+    if (typeof target === 'number') return cluster.replay(target, OPTIONS);
+    if (only) return applyTo(cluster, { command, target }, { ...OPTIONS, only });
+    if (typeof target === 'string') return cluster[command](target, OPTIONS);
+    throw inspectError(
+      'MESH_ERR_INSPECT_REQUEST',
+      'A command for a group needs `counted` from its preview. Reload the page.',
+    );
+  }
+
   const { target, rev = -1, snapshot = {} } = order;
   const stored = await cluster.get(target);
   // The placeholders belong to the revision that the user saw. `repair` refuses any other.

@@ -130,7 +130,7 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         isHeld: isSuspended,
         after,
         limit,
-        field,
+        fields: [field, ...otherFields] = [],
         hasCalls,
         isFailing,
       } = query;
@@ -161,9 +161,11 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
       if (field) {
         const sql = page(
           joined('mesh_field', ...details),
-          `name = ?7 AND value = ?8 AND ${inStates}`,
+          `name = ?7 AND value = ?8 AND ${inStates} AND NOT EXISTS (
+            SELECT 1 FROM json_each(?9) AS other WHERE NOT EXISTS (SELECT 1 FROM mesh_field AS f
+              WHERE (f.name, f.value, f.path) = (other.value ->> 'name', other.value ->> 'value', mesh_field.path)))`,
         );
-        return all(sql, ...values, list, field.name, field.value);
+        return all(sql, ...values, list, field.name, field.value, JSON.stringify(otherFields));
       }
 
       const tables =

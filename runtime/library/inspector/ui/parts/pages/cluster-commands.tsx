@@ -52,11 +52,12 @@ export const Commands = ({
 function promptOf({ command, target }: KeyedCommand, { count, hasMore }: CommandPreview): string {
   const [verb] = COMMANDS[command];
   if (typeof target === 'number') return `${verb} dead letter ${target}?`;
-  const deadLettersText = `${hasMore ? 'at least ' : ''}${counted(count, 'dead letter')} for`;
+  const first = hasMore ? 'the first ' : '';
+  const deadLettersText = `${first}${counted(count, 'dead letter')} for`;
   const start = command === 'replay' ? `${verb} ${deadLettersText}` : verb;
   if (typeof target === 'string') return `${start} ${target}?`;
   const noun = target.suspended ? 'suspended actor' : 'actor';
-  const actors = command === 'replay' ? `the ${noun}s` : counted(count, noun);
+  const actors = command === 'replay' ? `the ${noun}s` : first + counted(count, noun);
   const state = target.state === undefined ? '' : ` in the state ${target.state}`;
   return `${start} ${actors} of ${target.supervisor}${state}?`;
 }
@@ -80,16 +81,17 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
   }, []);
 
   async function run(): Promise<void> {
-    let repair = {};
+    let confirmed: object = { counted: preview?.counted };
     try {
-      if (text !== undefined) repair = { rev: preview?.rev, snapshot: typedJson(text) as object };
+      if (text !== undefined)
+        confirmed = { rev: preview?.rev, snapshot: typedJson(text) as object };
     } catch (error) {
       setFault(`Cannot read the snapshot as JSON: ${String(error)}`);
       return;
     }
 
     setBusy(true);
-    const reply = await requestCluster<CommandReport>('command', { ...order, ...repair });
+    const reply = await requestCluster<CommandReport>('command', { ...order, ...confirmed });
     setBusy(false);
     setFault(typeof reply === 'string' ? reply : '');
     if (typeof reply !== 'string') setReport(reply);
@@ -100,6 +102,11 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
     <Dialog name={verb} onClose={close}>
       {preview && <b class="breaks">{promptOf(order, preview)}</b>}
       <p class="soft">{effect}</p>
+      {preview?.hasMore && (
+        <p class="soft">
+          To cover all of them, run <code>cluster {order.command}</code> on the command line.
+        </p>
+      )}
       {text !== undefined && !report && (
         <>
           <textarea
