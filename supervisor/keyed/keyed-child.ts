@@ -5,25 +5,40 @@ import { machineText } from '../durable/xstate-durable.ts';
 import { ChildMachineRef } from '../xstate/child-machine-ref.ts';
 import { childSnapshotAt, machinesTo } from '../xstate/child-machines.ts';
 import type { Refs } from '../xstate/tree-actor.ts';
+import {
+  UnreadSnapshot,
+  selectOnceRead,
+  type Equality,
+  type KeyedActor,
+  type Selector,
+} from './keyed-actor.ts';
 
 type Next = (snapshot: Snapshot<unknown>) => void;
 
 /** What `tree.actor` returns for a child machine of a keyed actor. It follows the actor's commits. */
 export class KeyedChild extends ChildMachineRef {
-  readonly #actor: AnyActor;
+  readonly #actor: KeyedActor;
   readonly #refs: Refs;
 
   constructor(path: string, actor: AnyActor, refs: Refs) {
     super(path, actor, refs);
-    this.#actor = actor;
+    this.#actor = actor as unknown as KeyedActor;
     this.#refs = refs;
+  }
+
+  override getSnapshot(): Snapshot<unknown> {
+    return this.#actor.known ? super.getSnapshot() : this.#actor.getSnapshot();
+  }
+
+  override select(selector: Selector, equality?: Equality): unknown {
+    return selectOnceRead(this.#refs, this, selector, equality);
   }
 
   override subscribe(to: Observer<Snapshot<unknown>> | Next, _?: unknown, complete?: () => void) {
     const observer = typeof to === 'function' ? { next: to, complete } : to;
     const { exitListeners } = this.#refs.port.root().scope.host;
     const listeners = exitListeners.get(this.id) ?? new Set();
-    let last = this.getSnapshot();
+    let last = this.#actor.known ? this.getSnapshot() : new UnreadSnapshot(this.id);
     let lastText: string | undefined;
     let final: Snapshot<unknown> | undefined;
 

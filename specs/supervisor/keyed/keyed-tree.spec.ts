@@ -207,7 +207,7 @@ describe('a keyed actor', () => {
   it('publishes its commits to a ref, even after it has slept', async () => {
     await using tree = await startTestTree(shopOf());
     const order = tree.actor(ORDER);
-    expect([order.getSnapshot().value, tree.snapshotOf(ORDER)]).toEqual(['open', undefined]);
+    expect([order.getSnapshot().value, tree.snapshotOf(ORDER)]).toEqual([undefined, undefined]);
     const seen = [];
     tree.subscribe(ORDER, ({ value }) => seen.push(value));
     const reminded = waitFor(order, (snapshot) => snapshot.matches('reminded'));
@@ -384,6 +384,7 @@ describe('modelTests of a keyed actor that sleeps after each event', () => {
     async sut() {
       const tree = await startTestTree(shopOf({ logic: door, keyed: { sleepAfterMs: 0 } }));
       const actor = tree.actor(ORDER);
+      await tree.read(ORDER);
       return {
         async apply(event) {
           if (event.type === 'open') actor.send(event);
