@@ -71,6 +71,8 @@ export interface AwaitedEvent {
    * that returns it to the outbox.
    */
   readonly storedMessage?: { readonly note: string; requeue(): void };
+  /** Gets the snapshot that the event meets. If it returns false, the event is consumed without a step. */
+  admits?: (snapshot: unknown) => boolean;
   /** Called just before the step, with whether a transition will take the event. */
   onStep?: (isHandled: boolean, snapshot: unknown) => void;
   resolve(receipt: DurableReceipt): void;

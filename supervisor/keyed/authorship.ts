@@ -13,6 +13,8 @@ export interface Authorship {
   readonly author: string;
   /** Whether other authors may choose the same ID for other events. */
   readonly isShared: boolean;
+  /** The name of the check that must admit the author at the step. See `AccessChecks`. */
+  readonly check?: string | undefined;
 }
 
 export type Authored = { readonly [AUTHORSHIP]?: Authorship | undefined };
