@@ -3,7 +3,6 @@
  * these tables with the exported types.
  */
 import { fields, type Fields } from '../machines/kernel/unknown-keys.ts';
-import type { Logger } from '../supervisor/index.ts';
 import { commandError } from './library/commands/errors.ts';
 import { INSPECTOR_FIELDS } from './library/start-options.ts';
 import { checkOptions } from './system/check-options.ts';
@@ -22,7 +21,7 @@ const RUN = fields(
   {
     budget: fields('maxInstances cpuMilli memoryMb'),
     hosts: fields('host path port'),
-    gate: { basicAuth: 'guard', allowFrom: 'guard' },
+    gate: fields('basicAuth allowFrom'),
     origin: ORIGIN,
   },
 );
@@ -84,7 +83,7 @@ const FUNCTIONS = {
   applyProject: fields(`file text dryRun pull adopt timeoutMs ${PROGRESS}`, { origin: ORIGIN }),
 
   generateKey: fields('name folder reuse'),
-  trustKey: fields('publicKey home', { app: 'guard' }),
+  trustKey: fields('publicKey home app'),
   listTrustedKeys: HOME,
   untrustKey: fields('key home'),
   packSpore: fields(`source key manifest out createdAt ${PROGRESS}`),
@@ -111,7 +110,7 @@ const FUNCTIONS = {
   recoverCoordinator: fields(`key share manifest history force ${TARGET}`),
   attestedConnect: ATTESTED,
   connectMeshApi: ATTESTED,
-  connectUserApi: fields('host port identity timeoutMs clock', { roots: 'guard' }),
+  connectUserApi: fields('host port identity timeoutMs clock roots'),
   createProcessIssuer: fields('spore binary instance app signer'),
   createValidator: fields('hardware', {
     process: fields('nodeKeys'),
@@ -170,7 +169,7 @@ const MESH: Methods = {
   addReceiver: [
     fields('address name kind apps only isUntested', { smtp: fields('server user password from') }),
   ],
-  pageLink: [fields('operator', { person: 'guard' })],
+  pageLink: [fields('operator person')],
   pageLogOut: [fields('person operator')],
   traffic: [fields('app startsMs')],
 };
@@ -195,6 +194,8 @@ const POOL: Methods = {
   run: [fields(`transfer ${PROGRESS}`), 2],
 };
 const SERVICES = { mesh: MESH, peer: PEER, pool: POOL };
+/** These methods return an async iterable, and all others a promise. */
+const STREAMING = new Set(['exec', 'logs', 'record', 'tail', 'sync', 'syncNow']);
 
 const refusal = (message: string): Error =>
   commandError('MESH_ERR_CLI_USAGE', message, { hint: "Correct the option's name." });
@@ -205,10 +206,8 @@ export function fromScript<Options>(
   given: Options,
   owner?: string,
 ): Options {
-  const options = withSafeProgress(owner ? withSafeLogger(given as object, owner) : given);
-  const { logger } = Object(owner && options) as { readonly logger?: Logger };
-  checkOptions(call, options, FUNCTIONS[call], { logger, refusal });
-  return options as Options;
+  checkOptions(call, given, FUNCTIONS[call], refusal);
+  return withSafeProgress(owner ? withSafeLogger(given as object, owner) : given) as Options;
 }
 
 const checked = new WeakSet<object>();
@@ -217,7 +216,6 @@ const checked = new WeakSet<object>();
 export function withCheckedMethods<Service extends object>(
   kind: keyof typeof SERVICES,
   service: Service,
-  logger?: Logger,
 ): Service {
   if (checked.has(service)) return service;
   checked.add(service);
@@ -226,9 +224,9 @@ export function withCheckedMethods<Service extends object>(
     const method = Reflect.get(service, name) as (...args: unknown[]) => unknown;
     Reflect.set(service, name, (...args: unknown[]) => {
       try {
-        checkOptions(`${kind}.${name}`, args[position], allowed, { logger, refusal });
+        checkOptions(`${kind}.${name}`, args[position], allowed, refusal);
       } catch (error) {
-        // Only methods that return a promise have a guard.
+        if (STREAMING.has(name)) throw error;
         return Promise.reject(error);
       }
       return Reflect.apply(

@@ -1,12 +1,9 @@
-/** Finds the keys that an options object should not have, which are usually misspelt. */
+/** Refuses the keys that an options object should not have, which are usually misspelt. */
 import { nearest } from './did-you-mean.ts';
 
-/**
- * The keys that an object may have. A nested table describes the key's own object, or each one in its list.
- * Everyone is admitted if a `guard` is absent.
- */
+/** The keys that an object may have. A nested table describes the key's own object, or each one in its list. */
 export interface Fields {
-  readonly [field: string]: true | 'guard' | Fields;
+  readonly [field: string]: true | Fields;
 }
 
 /** The compiler checks that such a table lists every field of the type. */
@@ -18,48 +15,42 @@ export const fields = (names: string, others?: Fields): Fields => ({
   ...others,
 });
 
-export interface UnknownKey {
-  /** With the keys of the enclosing objects, as in `mailbox.capcity`. */
-  readonly name: string;
-  /** A sentence that suggests the nearest name, or else lists all names. */
-  readonly hint: string;
-  /** Whether the nearest name is a guard that the object lacks. */
-  readonly missesGuard: boolean;
-}
-
-/** Calls `found` for each unknown key whose value is not `undefined`. */
-export function findUnknownKeys(
+/**
+ * Throws `refusal(message, name)` for the first unknown key whose value is not `undefined`. `owner` is, for example,
+ * `option of expose`. `name` includes the keys of the enclosing objects, as in `mailbox.capcity`.
+ */
+export function refuseUnknownKeys(
   given: unknown,
   allowed: Fields,
-  found: (key: UnknownKey) => void,
+  owner: string,
+  refusal: (message: string, name: string) => Error,
   at = '',
 ): void {
   if (typeof given !== 'object' || given === null) return;
   if (Array.isArray(given)) {
-    for (const item of given) findUnknownKeys(item, allowed, found, at);
+    for (const item of given) refuseUnknownKeys(item, allowed, owner, refusal, at);
     return;
   }
 
   const object = given as Readonly<Record<string, unknown>>;
   for (const key in object) {
-    const inner = allowed[key];
-    if (typeof inner === 'object') findUnknownKeys(object[key], inner, found, `${at}${key}.`);
-    if (inner || object[key] === undefined) continue;
-
-    const names = Object.keys(allowed);
-    const near = nearestKey(key, names);
-    const others = `The known names are: ${names.join(', ') || 'none'}.`;
-    found({
-      name: at + key,
-      hint: near === undefined ? others : `Did you mean \`${at}${near}\`?`,
-      missesGuard: near !== undefined && allowed[near] === 'guard' && object[near] === undefined,
-    });
+    const inner = Object.hasOwn(allowed, key) && allowed[key];
+    if (typeof inner === 'object')
+      refuseUnknownKeys(object[key], inner, owner, refusal, `${at}${key}.`);
+    else if (!inner && object[key] !== undefined)
+      throw refusal(`\`${at}${key}\` is not a known ${owner}. ${hintFor(key, allowed, at)}`, at + key);
   }
 }
 
-/** `owner` is, for example, `option of expose`. */
-export const ignoredKeyText = ({ name, hint }: UnknownKey, owner: string): string =>
-  `\`${name}\` is not a known ${owner}, and is ignored. ${hint}`;
+/** Suggests the nested object in which the key belongs, or the nearest name, or else lists all names. */
+function hintFor(key: string, allowed: Fields, at: string): string {
+  const names = Object.keys(allowed);
+  const parent = names.find((name) => Object.hasOwn(Object(allowed[name]), key));
+  const meant = parent === undefined ? nearestKey(key, names) : `${parent}.${key}`;
+  return meant === undefined
+    ? `The known names are: ${names.join(', ') || 'none'}.`
+    : `Did you mean \`${at}${meant}\`?`;
+}
 
 /** Like `nearest`, but case does not count. */
 function nearestKey(key: string, names: readonly string[]): string | undefined {

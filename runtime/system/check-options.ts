@@ -1,32 +1,12 @@
-/** Reports the options that a public function does not know. */
-import {
-  findUnknownKeys,
-  ignoredKeyText,
-  type Fields,
-} from '../../machines/kernel/unknown-keys.ts';
-import type { Logger } from '../../supervisor/index.ts';
-import { processLogger } from './process-logger.ts';
+/** Refuses the options that a public function does not know. */
+import { refuseUnknownKeys, type Fields } from '../../machines/kernel/unknown-keys.ts';
 
-interface Reporting {
-  /** Default: a process warning. */
-  readonly logger?: Logger | undefined;
-  /** Creates the error for a misspelt guard. */
-  readonly refusal?: (message: string) => Error;
-}
-
-/** Warns about each unknown option of `call`. Throws if it is a misspelling of a guard that is absent. */
+/** Throws a `TypeError`, or the error of `refusal`, for an unknown option of `call`. */
 export function checkOptions(
   call: string,
   options: unknown,
   allowed: Fields,
-  { logger = processLogger, refusal = TypeError }: Reporting = {},
+  refusal: (message: string) => Error = (message) => new TypeError(message),
 ): void {
-  findUnknownKeys(options, allowed, (key) => {
-    const { name, hint, missesGuard } = key;
-    if (missesGuard)
-      throw refusal(
-        `\`${name}\` is not a known option of ${call}. ${hint} Without that option, nothing is restricted.`,
-      );
-    logger({ level: 'warn', message: ignoredKeyText(key, `option of ${call}`) });
-  });
+  refuseUnknownKeys(options, allowed, `option of ${call}`, refusal);
 }

@@ -8,7 +8,7 @@ import { hasKeyed } from '../../../supervisor/child-spec.ts';
 import { DurableTree } from '../../../supervisor/durable/durable-tree.ts';
 import { mustBeAwaited } from '../../../supervisor/errors.ts';
 import type { Defer, Tree, TreeSpec } from '../../../supervisor/index.ts';
-import { UnknownFields } from '../../../supervisor/unknown-fields.ts';
+import { checkTreeOptions } from '../../../supervisor/unknown-fields.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import {
   START_FIELDS,
@@ -71,12 +71,12 @@ export function startTree(spec: TreeSpec, given: StartTreeOptions = {}): Promise
 async function start(spec: TreeSpec, given: StartTreeOptions): Promise<Tree> {
   const { journal, inspect, tracing, logger: log = console, ...options } = given;
   const root = checkedRoot(spec);
+  checkTreeOptions('startTree', options, START_FIELDS);
   if (journal !== undefined) noJournal();
   if (inspect && !isObserver(inspect)) startInspector();
   if (hasKeyed(root)) unavailable('A keyed supervisor')();
   if (tracing) unavailable('Tracing')();
   const logger = log ? safeLogger(log, root.id, (error) => console.error(error)) : () => {};
-  new UnknownFields(logger).inOptions(options, START_FIELDS);
   const defaults = { clock: systemClock, random, defer, warnsOfDeadLetters: true };
   const observer = isObserver(inspect) && { inspect };
   const tree = new DurableTree(root, { ...defaults, ...options, ...observer, logger }, {});

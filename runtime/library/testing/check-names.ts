@@ -1,13 +1,11 @@
-/** Warns about the options of the test tools that have no effect, including the names of actors that do not exist. */
+/** Refuses the options of the test tools that would have no effect, including the names of actors that do not exist. */
 import type { AnyStateMachine } from 'xstate';
 import { fields, type Fields } from '../../../machines/kernel/unknown-keys.ts';
 import { namedActorsIn } from '../../../supervisor/calls/call-policy.ts';
 import type { AnyChildSpec } from '../../../supervisor/child-spec.ts';
 import { nodesOf } from '../../../supervisor/durable/releases/chart.ts';
-import { UnknownFields } from '../../../supervisor/unknown-fields.ts';
 import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { checkOptions } from '../../system/check-options.ts';
-import { processLogger } from '../../system/process-logger.ts';
 import { effectName } from '../charts/chart.ts';
 import { checkStartWith } from './start-with.ts';
 
@@ -76,7 +74,6 @@ const logicsIn = (spec: AnyChildSpec): unknown[] =>
   spec.type === 'supervisor' ? (spec.children ?? []).flatMap(logicsIn) : [spec.logic];
 
 export function checkExploration(root: AnyChildSpec, options: object): void {
-  new UnknownFields(processLogger).inSpec(root, '');
   const machines = withChildMachines(logicsIn(root));
   const namesOf = (kind: 'actors' | 'actions'): Fields =>
     tableOf(machines.flatMap(({ implementations }) => Object.keys(implementations[kind])));
