@@ -22,6 +22,7 @@ import {
   type SyncStart,
 } from '../../machines/gossip/sync.machine.ts';
 import type { Clock } from '../../machines/kernel/clock.ts';
+import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
 import { childSpec } from '../../supervisor/index.ts';
 import { REQUESTERS_ID, SYNC_ID, requesterPath } from './paths.ts';
@@ -223,7 +224,13 @@ async function startRequester(
   running.set(peer, { isSilent: isUnresponsive });
   let isStarted = false;
   try {
-    isStarted = (await tree.startChild(supervisor, requesterChildSpec(requester, start, ports))).ok;
+    const spec = requesterChildSpec(requester, start, ports);
+    const started = await tree.startChild(supervisor, spec).catch((error: unknown) => {
+      if (codeOf(error) !== 'MESH_ERR_SUPERVISOR_SPEC_INVALID') throw error;
+      // The tree that hosts this peer has no journal. A session can also continue from the store alone.
+      return tree.startChild(supervisor, { ...spec, resume: 'fresh' });
+    });
+    isStarted = started.ok;
   } finally {
     if (!isStarted) forget();
   }

@@ -17,8 +17,8 @@ const PROBE_TEXTS = {
 
 export type ProbeCode = keyof typeof PROBE_TEXTS;
 
-/** Why an app's actors refused a release. `unkept`: it opens its journal outside the volume. */
-export const REFUSAL_CODES = ['misfits', 'stranded', 'orphans', 'unkept'] as const;
+/** Why an app's actors refused a release. `temporary`: it opens its journal outside a volume. The library of 0.6.0 reports `unkept` instead. */
+export const REFUSAL_CODES = ['misfits', 'stranded', 'orphans', 'unkept', 'temporary'] as const;
 export type RefusalCode = (typeof REFUSAL_CODES)[number];
 
 type DiagnosisCode = ProbeCode | RefusalCode | 'data_missing' | 'no_network';

@@ -1,18 +1,12 @@
 /** The options of `startTree`, which its Node and browser versions share. */
 import type { FieldsOf } from '../../machines/kernel/unknown-keys.ts';
 import type { LevelLogger } from '../../supervisor/callbacks.ts';
-import type {
-  AnyChildSpec,
-  Journal,
-  LogLine,
-  Logger,
-  TreeOptions,
-} from '../../supervisor/index.ts';
+import type { Journal, Logger, TreeOptions } from '../../supervisor/index.ts';
 import { OPTION_FIELDS } from '../../supervisor/unknown-fields.ts';
 import type { InspectorOptions } from './inspector/inspector.types.ts';
 import type { PostgresJournal } from './storage/postgres/postgres-journal.ts';
 
-/** Options for `startTree`. Every option has a default. */
+/** Options for `startTree`. An unknown option is an error. */
 export interface StartTreeOptions extends Omit<
   Partial<TreeOptions>,
   'journal' | 'inspect' | 'logger'
@@ -31,8 +25,8 @@ export interface StartTreeOptions extends Omit<
    * - A `postgres://…` URL or `postgresJournal(…)`, which lets several processes share the children
    *   of `keyed` supervisors.
    *
-   * If the option is present but `undefined` or empty, a tree with keyed actors refuses to start under
-   * `mesh`, with `checkRelease`, or with `NODE_ENV=production`. `':memory:'` stores nothing on purpose.
+   * A tree with durable or keyed actors refuses to start without it, and under `mesh` with a file
+   * outside a volume. `':memory:'` stores nothing on purpose.
    */
   readonly journal?: string | Journal | PostgresJournal | undefined;
   /**
@@ -92,19 +86,3 @@ export const isObserver = (
   inspect: StartTreeOptions['inspect'],
 ): inspect is NonNullable<TreeOptions['inspect']> =>
   typeof inspect === 'function' || (typeof inspect === 'object' && 'next' in inspect);
-
-const NO_JOURNAL: LogLine = {
-  level: 'warn',
-  message:
-    'Some children set `resume`, but the tree has no `journal`, so their state is not saved.',
-};
-
-const isDurable = (spec: AnyChildSpec): boolean =>
-  spec.type === 'supervisor'
-    ? (spec.children ?? []).some(isDurable)
-    : (spec.resume ?? 'fresh') !== 'fresh';
-
-/** Call this for a tree without a journal. */
-export function warnIfDurable(spec: AnyChildSpec, logger: Logger): void {
-  if (isDurable(spec)) logger(NO_JOURNAL);
-}

@@ -3,7 +3,7 @@
  * both. `.ci/build-browser.ts` bundles it.
  */
 import { safeLogger } from '../../../supervisor/callbacks.ts';
-import { checkedRoot } from '../../../supervisor/check-spec.ts';
+import { checkedRoot, firstStoredIn } from '../../../supervisor/check-spec.ts';
 import { hasKeyed } from '../../../supervisor/child-spec.ts';
 import { DurableTree } from '../../../supervisor/durable/durable-tree.ts';
 import { mustBeAwaited } from '../../../supervisor/errors.ts';
@@ -13,7 +13,6 @@ import { systemClock } from '../../system/clock.system.ts';
 import {
   START_FIELDS,
   isObserver,
-  warnIfDurable,
   type StartTreeOptions,
 } from '../start-options.ts';
 import { unavailable } from './left-out.ts';
@@ -25,10 +24,9 @@ export { keyed } from '../../../supervisor/keyed/keyed-spec.ts';
 export { reply } from '../../../supervisor/reply.ts';
 export { dynamicPath, treeSpec } from '../../../supervisor/tree.ts';
 
-const noJournal = unavailable(
-  'A journal',
-  "To keep state, store `getPersistedSnapshot()` and pass it as the child's `snapshot`.",
-);
+const KEEP_STATE =
+  "To keep state, store `getPersistedSnapshot()` and pass it as the child's `snapshot`.";
+const noJournal = unavailable('A journal', KEEP_STATE);
 export const expose = unavailable('`expose`');
 export const threadLogic = unavailable(
   'A worker thread',
@@ -75,12 +73,13 @@ async function start(spec: TreeSpec, given: StartTreeOptions): Promise<Tree> {
   if (journal !== undefined) noJournal();
   if (inspect && !isObserver(inspect)) startInspector();
   if (hasKeyed(root)) unavailable('A keyed supervisor')();
+  const stored = firstStoredIn(root, root.id);
+  if (stored) unavailable(`A journal for ${stored}`, `Remove its \`resume\`. ${KEEP_STATE}`)();
   if (tracing) unavailable('Tracing')();
   const logger = log ? safeLogger(log, root.id, (error) => console.error(error)) : () => {};
   const defaults = { clock: systemClock, random, defer, warnsOfDeadLetters: true };
   const observer = isObserver(inspect) && { inspect };
   const tree = new DurableTree(root, { ...defaults, ...options, ...observer, logger }, {});
   await tree.start();
-  warnIfDurable(root, logger);
   return tree;
 }

@@ -4,14 +4,13 @@
  */
 import type { AnyMachineSnapshot } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { abandon, isThenable, isUnawaited } from '../../../supervisor/callbacks.ts';
-import { callerOf } from '../../system/process-logger.ts';
+import { abandon, isThenable } from '../../../supervisor/callbacks.ts';
 
 type Invariant = (state: AnyMachineSnapshot) => unknown;
 type Model = { readonly always?: Readonly<Record<string, Invariant>> };
 
-/** The last thenable that each invariant has returned, if any. */
-const thenables = new WeakMap<Invariant, unknown>();
+/** The invariants that have returned a thenable. */
+const thenables = new WeakSet<Invariant>();
 
 const invariantsIn = (state: AnyMachineSnapshot, { always = {} }: Model) =>
   state.status === 'error' ? [] : Object.entries(always);
@@ -34,7 +33,7 @@ export function checkInvariants(state: AnyMachineSnapshot, model: Model): AnyMac
     if (!result) throw broken(name, result);
     if (!isThenable(result)) continue;
     abandon(result);
-    thenables.set(isSatisfied, result);
+    thenables.add(isSatisfied);
   }
   return state;
 }
@@ -57,8 +56,11 @@ export async function awaitInvariants(
 export const hasAsyncInvariant = ({ always = {} }: Model): boolean =>
   Object.values(always).some((isSatisfied) => thenables.has(isSatisfied));
 
-/** For a synchronous function, after its search. */
-export function warnOfAsyncInvariants(owner: string, { always = {} }: Model): void {
-  for (const isSatisfied of Object.values(always))
-    isUnawaited('always', isSatisfied, thenables.get(isSatisfied), callerOf(owner, isSatisfied));
+/** For a synchronous function, after its search. Throws a `TypeError`, because it has not checked such an invariant. */
+export function refuseAsyncInvariants({ always = {} }: Model): void {
+  for (const [name, isSatisfied] of Object.entries(always))
+    if (thenables.has(isSatisfied))
+      throw new TypeError(
+        `The invariant "${name}" in \`always\` must not be asynchronous. Only \`modelTests\`, \`exploreTree\` and the command \`machine test\` await an invariant.`,
+      );
 }

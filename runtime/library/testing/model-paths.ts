@@ -22,14 +22,13 @@ import type {
   SnapshotFrom,
 } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { isUnawaited, synchronous } from '../../../supervisor/callbacks.ts';
+import { synchronous } from '../../../supervisor/callbacks.ts';
 import { activeNodesOf } from '../../../supervisor/xstate/internals.ts';
-import { callerOf } from '../../system/process-logger.ts';
 import { effectName, eventLabel } from '../charts/chart.ts';
 import { stateText } from '../charts/mermaid.ts';
 import { checkModel } from './check-names.ts';
 import { inPlaceWarning, protect } from './in-place.ts';
-import { checkInvariants, warnOfAsyncInvariants } from './invariants.ts';
+import { checkInvariants, refuseAsyncInvariants } from './invariants.ts';
 import { EndlessStep, inertScope, takenBy } from './model-coverage.ts';
 import type { ByActor, OutputsOf } from './model.types.ts';
 import { pinnedFrom, withPinnedImports } from './pinned.ts';
@@ -175,7 +174,7 @@ function exploreForUser<TMachine extends AnyStateMachine>(
 ): Model<TMachine> {
   checkModel(call, options, [machine]);
   const { states, edges, isComplete } = exploreModel(machine, options);
-  warnOfAsyncInvariants(machine.id, options as AnyModel);
+  refuseAsyncInvariants(options as AnyModel);
   return { states, edges, isComplete };
 }
 
@@ -520,15 +519,8 @@ export function stateKey<TMachine extends AnyStateMachine>(
   const { status, value, context } = snapshot;
   const given = (effect: string): unknown => inputOf(snapshot, effect);
   const part = options.serialize
-    ? options.serialize(context as ContextFrom<TMachine>, given)
+    ? synchronous('serialize', options.serialize(context as ContextFrom<TMachine>, given))
     : context;
-  if (options.serialize)
-    isUnawaited(
-      'serialize',
-      options.serialize,
-      part,
-      callerOf(snapshot.machine.id, options.serialize),
-    );
   const history = Object.entries<readonly { id: string }[]>(snapshot.historyValue)
     .map(([id, nodes]) => [id, ...nodes.map((node) => node.id)].join())
     .sort();

@@ -6,7 +6,7 @@ import { statesOf, type Chart } from '../charts/chart.ts';
 import type { Coverage } from '../charts/coverage.ts';
 import { checkModel } from './check-names.ts';
 import { failureOf } from './failure-text.ts';
-import { awaitInvariants, warnOfAsyncInvariants } from './invariants.ts';
+import { awaitInvariants, refuseAsyncInvariants } from './invariants.ts';
 import { ModelCoverage, handlerOf, startFailure } from './model-coverage.ts';
 import {
   exploreModel,
@@ -88,7 +88,7 @@ export function testMachine<TMachine extends AnyStateMachine>(
 ): MachineTest {
   checkModel('testMachine', given, [machine]);
   const { tested } = testModels(machine, given as never, 'failures');
-  for (const model of [given ?? []].flat()) warnOfAsyncInvariants(machine.id, model as never);
+  for (const model of [given ?? []].flat()) refuseAsyncInvariants(model as never);
   return tested;
 }
 

@@ -1,8 +1,9 @@
 /** Tells the mesh that runs this process where its actors are stored. */
-import { existsSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
-import type { Logger } from '../../../../supervisor/index.ts';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 
 const TRIAL_POLL_MS = 200;
+/** See proc_pid_mountinfo(5). */
+const MOUNTS = '/proc/self/mountinfo';
 
 /** The content of `MESH_ACTORS_FILE`. It names the variable, because a URL contains a password. */
 export interface Announcement {
@@ -15,35 +16,39 @@ export interface Announcement {
   readonly lastFile?: string | undefined;
 }
 
-/** `mesh run` warns too, but only if it is still waiting when the journal is opened. */
-export function warnIfTemporary(file: string, logger: Logger): void {
+/** Under `mesh`, refuses a journal that is deleted with the instance. `file` is a path without symbolic links. */
+export async function refuseIfTemporary(file: string): Promise<void> {
   const { MESH_INSTANCE: instance } = process.env;
-  if (!instance || !existsSync(file) || !realpathSync(file).includes(`/${instance}/`)) return;
-  logger({
-    level: 'warn',
-    message: `The journal ${file} is outside a volume, so its actors are lost when this instance exits. Set "data": true in mesh.json, and list the file under "keep" or store it in MESH_DATA_DIR.`,
-  });
-}
+  if (!instance || !isDeletedWith(instance, file)) return;
 
-/** Refuses a release that would open an empty journal in place of the one that `keep` has stored. */
-export async function refuseIfUnkept(file: string): Promise<void> {
-  const { MESH_INSTANCE: instance, MESH_DATA_DIR: volume } = process.env;
-  const path = file.split(`/${instance}/files/`)[1];
-  if (!path || !volume || !existsSync(`${volume}/${path}`)) return;
-
-  const { isAccepted, isOnTrial, refusal, reportedToMesh } = await import('./admission.ts');
-  const { file: keyedFile, lastFile } = readAnnounced();
-  const wasUnkept = [keyedFile, lastFile].some((old) => old?.endsWith(`/files/${path}`));
-  if (!isOnTrial() || wasUnkept || isAccepted('orphans')) return;
+  const inFolder = file.split(`/${instance}/files/`)[1];
+  const keep = inFolder ? `add "${inFolder}" to "keep" or ` : '';
+  const { refusal, reportedToMesh } = await import('./admission.ts');
   await reportedToMesh(undefined, () => {
     throw refusal(
-      `This release does not run the stored actors, because it opens ${path} outside the volume that has this journal. Add "${path}" to "keep" in mesh.json, or open the file in MESH_DATA_DIR.`,
+      `The journal ${inFolder ?? file} is outside a volume, so its actors would be lost when this instance exits. Set "data": true in mesh.json, and ${keep}open the file in MESH_DATA_DIR.`,
       {
-        hint: 'To start anyway and leave the journal on the volume, set MESH_ACCEPT=orphans.',
-        details: { path, finding: 'unkept' },
+        hint: "To store nothing on purpose, pass `journal: ':memory:'`.",
+        details: { path: file, finding: 'temporary' },
       },
     );
   });
+}
+
+/** A sandbox mounts a directory of the instance at /tmp, and the root of a container image is a volatile overlay. */
+function isDeletedWith(instance: string, file: string): boolean {
+  if (file.includes(`/${instance}/`)) return true;
+  if (!existsSync(MOUNTS)) return false;
+
+  const [mount] = readFileSync(MOUNTS, 'utf8')
+    .split('\n')
+    .map((line) => line.split(' ').map((field) => field.replaceAll('\\040', ' ')))
+    .map(([, , , source = '', point = '', ...rest]) => ({ source, point, options: rest.at(-1) }))
+    .filter(({ point }) => point === '/' || (point !== '' && `${file}/`.startsWith(`${point}/`)))
+    // Of two mounts at one point, the later one is visible.
+    .toReversed()
+    .toSorted((a, b) => b.point.length - a.point.length);
+  return `${mount?.source}/`.includes(`/${instance}/`) || /\bvolatile\b/.test(mount?.options ?? '');
 }
 
 function readAnnounced(): Announcement {

@@ -17,8 +17,7 @@ import type { Arrival, Outside, WorldState } from './outside.ts';
 import { eventIn } from './reach.ts';
 import { canFire } from './timer-bounds.ts';
 import type { TreeActors } from './tree-actors.ts';
-import { isUnawaited } from '../../../../supervisor/callbacks.ts';
-import { callerOf } from '../../../system/process-logger.ts';
+import { synchronous } from '../../../../supervisor/callbacks.ts';
 
 /** A committed message between two actors. */
 export interface Message {
@@ -103,9 +102,7 @@ export class Moves<World> {
     const moves: Move<World>[] = [];
     for (const arrival of state.arrivals) {
       const { to: path, isOptional, id, when } = arrival;
-      const canArrive = when?.(this.viewOf(state));
-      if (canArrive === false) continue;
-      if (when) isUnawaited('when', when, canArrive, callerOf(`an event for ${path}`, when));
+      if (synchronous('when', when?.(this.viewOf(state))) === false) continue;
       moves.push({ type: 'arrive', path, arrival, isOptional });
       if (state.duplicates > 0 && id === undefined && !arrival.isLocal)
         moves.push({ type: 'arrive', path, arrival, isOptional: true, isRepeated: true });
