@@ -14,19 +14,29 @@ interface Directory {
 
 /**
  * Creates an action that replies to the current event if it came from `tree.ask`. For an event from
- * `send`, the action does nothing. A late reply becomes a dead letter. The reply is type-checked
- * against those that the machine's events declare with `Asked`.
+ * `send`, the action does nothing. A late reply becomes a dead letter. `answer` is an event or a
+ * function that returns one, and is type-checked against those that the machine's events declare with `Asked`.
  *
  * @example
  * actions: { sendCount: reply(({ context }) => ({ type: 'counted', count: context.count })) }
  */
-export const reply = <Args extends ReplyArgs>(answer: (args: Args) => AnswerTo<Args['event']>) => {
+export const reply = <Args extends ReplyArgs>(
+  answer: AnswerTo<Args['event']> | ((args: Args) => AnswerTo<Args['event']>),
+) => {
+  if (typeof answer !== 'function' && typeof Object(answer).type !== 'string')
+    throw new TypeError(
+      "`reply` takes an event, such as { type: 'done' }, or a function that returns one.",
+    );
+
+  const build = (typeof answer === 'function' ? answer : () => ({ ...answer })) as (
+    args: Args,
+  ) => EventObject;
   const action = anonymous((args: Args): void => {
     const { replyTo } = args.event as Asked<EventObject>;
     if (typeof replyTo !== 'string') return;
-    (args.system as Directory).get(replyTo)?.send(answer(args));
+    (args.system as Directory).get(replyTo)?.send(build(args));
   });
-  REPLY_BUILDERS.set(action, answer);
+  REPLY_BUILDERS.set(action, build);
   return action;
 };
 

@@ -53,6 +53,8 @@ export interface Tree {
   stop(): Promise<void>;
   /**
    * Resolves when the root exits because it was stopped, failed to start or gave up. Never rejects.
+   * If the root of `startTree` gives up, the exit code of the process becomes 1. Unless the program
+   * has read this property, the reason is also thrown as an uncaught exception.
    */
   readonly ended: Promise<ExitReason>;
   /**

@@ -38,7 +38,10 @@ export function refuseUnknownKeys(
     if (typeof inner === 'object')
       refuseUnknownKeys(object[key], inner, owner, refusal, `${at}${key}.`);
     else if (!inner && object[key] !== undefined)
-      throw refusal(`\`${at}${key}\` is not a known ${owner}. ${hintFor(key, allowed, at)}`, at + key);
+      throw refusal(
+        `\`${at}${key}\` is not a known ${owner}. ${hintFor(key, allowed, at)}`,
+        at + key,
+      );
   }
 }
 

@@ -36,10 +36,12 @@ export interface StartTreeOptions extends Omit<
    */
   readonly inspect?: boolean | InspectorOptions | TreeOptions['inspect'];
   /**
-   * Stops the tree gracefully on SIGINT (Ctrl-C) and SIGTERM, like `stop()`. A program that awaits
-   * `ended` stays alive until the tree has stopped, and then has five seconds to exit before the
-   * signal terminates it. A second signal terminates it immediately. A program with its own
-   * listener for the signal is never terminated. It has no effect in a browser. Default: `false`.
+   * By default, the tree stops gracefully, like `stop()`, before SIGINT (Ctrl-C) or SIGTERM ends the
+   * process. A program that reads `ended` stays alive until the tree has stopped, and then has five
+   * seconds to exit. A second signal terminates it immediately. If the program has its own listener
+   * for the signal, the tree keeps running, unless this is `true`. With `false`, the tree ignores
+   * signals, which then also end a process whose event loop is blocked. It has no effect in a
+   * browser or a worker thread.
    */
   readonly stopOnSignals?: boolean;
   /**

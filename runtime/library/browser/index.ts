@@ -10,11 +10,8 @@ import { mustBeAwaited } from '../../../supervisor/errors.ts';
 import type { Defer, Tree, TreeSpec } from '../../../supervisor/index.ts';
 import { checkTreeOptions } from '../../../supervisor/unknown-fields.ts';
 import { systemClock } from '../../system/clock.system.ts';
-import {
-  START_FIELDS,
-  isObserver,
-  type StartTreeOptions,
-} from '../start-options.ts';
+import { throwIfGivenUp } from '../given-up.ts';
+import { START_FIELDS, isObserver, type StartTreeOptions } from '../start-options.ts';
 import { unavailable } from './left-out.ts';
 
 export { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
@@ -81,5 +78,6 @@ async function start(spec: TreeSpec, given: StartTreeOptions): Promise<Tree> {
   const observer = isObserver(inspect) && { inspect };
   const tree = new DurableTree(root, { ...defaults, ...options, ...observer, logger }, {});
   await tree.start();
+  throwIfGivenUp(tree);
   return tree;
 }

@@ -97,7 +97,10 @@ const variablesExcept = (reserved: RegExp) =>
         .max(VALUE_CHARACTERS_MAX)
         .regex(/^[^\0]*$/, 'contains a NUL character'),
     )
-    .refine((record) => Object.keys(record).length <= VARIABLES_MAX, 'has too many variables');
+    .refine(
+      (record) => Object.keys(record).length <= VARIABLES_MAX,
+      `has more than ${VARIABLES_MAX} variables`,
+    );
 export const variables = variablesExcept(/^(?:PORT$|MESH_)/);
 
 const configurationSchema: z.ZodType<Configuration> = z.strictObject({

@@ -1,5 +1,5 @@
 /** Tells a deliberate end of this process from a crash. */
-const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
+import { watchSignals } from '../../signals.ts';
 
 /**
  * Calls `listener` on SIGINT and SIGTERM, and on an exit with code 0 or after such a signal. The
@@ -10,16 +10,14 @@ export function watchExit(listener: () => void): () => void {
   const onExit = (code: number): void => {
     if (code === 0 || isSignalled) listener();
   };
-  const onSignal = (signal: NodeJS.Signals): void => {
+  process.on('exit', onExit);
+  const unwatch = watchSignals(() => {
     isSignalled = true;
     listener();
-    if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
-  };
-  process.on('exit', onExit);
-  // It runs first and is removed before it runs, so other listeners that count listeners never see it.
-  for (const signal of SIGNALS) process.prependOnceListener(signal, onSignal);
+    return undefined;
+  });
   return () => {
     process.off('exit', onExit);
-    for (const signal of SIGNALS) process.off(signal, onSignal);
+    unwatch();
   };
 }
