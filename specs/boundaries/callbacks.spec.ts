@@ -171,8 +171,14 @@ const feeding = (method) => async (callback) => {
   await started.feed().finally(() => started.stop());
   return 'works';
 };
-/** The unknown option makes each service log a line. */
-const logging = (start) => async (callback) => starts(start({ logger: callback, unknown: true }));
+/** Killing a child makes each service log a line. */
+const logging = (start) => async (callback) => {
+  const service = await start({ logger: callback });
+  const { tree } = service;
+  await tree.kill(tree.whichChildren(tree.path).at(-1).path);
+  await settle();
+  return starts(service);
+};
 
 const LISTENER = {
   'promise thenable array undefined': 'continues',
@@ -253,10 +259,9 @@ const ROWS = [
   {
     names: ['ChildSpec.ready', 'ChildSpecFor.ready'],
     expected: {
-      'promise thenable': 'starts, warns',
+      'promise thenable rejection': 'fails, warns',
       'array undefined': 'starts',
       exception: 'fails, reports',
-      rejection: 'starts, warns, reports',
     },
     option: 'ready',
     value: false,
@@ -275,7 +280,7 @@ const ROWS = [
   {
     names: ['CallPolicy.isFinal'],
     expected: {
-      'promise thenable rejection': '3 attempts, warns',
+      'promise thenable rejection': '1 attempts, warns',
       array: '1 attempts',
       'undefined exception': '3 attempts',
     },
@@ -286,7 +291,7 @@ const ROWS = [
   {
     names: ['CallPolicy.retryAfterMs'],
     expected: {
-      'promise thenable rejection': '3 attempts, warns',
+      'promise thenable rejection': '1 attempts, warns',
       'array undefined exception': '3 attempts',
     },
     option: 'retryAfterMs',
@@ -306,7 +311,7 @@ const ROWS = [
   {
     names: ['ResumeOptions.beginAnew'],
     expected: {
-      'promise thenable rejection': 'empty, warns',
+      'promise thenable rejection': 'is suspended, warns',
       'array undefined': 'empty',
       exception: 'is suspended, reports',
     },
@@ -460,12 +465,10 @@ const ROWS = [
   {
     names: ['ModelOptions.always'],
     expected: {
-      'promise thenable rejection':
-        'a case fails; with sut, a case fails; testMachine has 0 failures, warns',
+      'promise thenable rejection': 'a case fails; with sut, a case fails; testMachine throws',
       array: 'passes; with sut, passes; testMachine has 0 failures',
       'undefined exception': 'a case fails; with sut, throws; testMachine has 1 failures',
     },
-    option: 'always',
     value: false,
     async run(holds) {
       const always = { holds: (state) => state.matches('empty') || holds() };
@@ -473,7 +476,11 @@ const ROWS = [
       const compared = await Promise.try(() =>
         casesOf(model({ always, events: [add], sut: () => system })),
       ).catch(() => 'throws');
-      return `${own}; with sut, ${compared}; testMachine has ${testing.testMachine(counter, { always }).failures.length} failures`;
+      const tested = await Promise.try(testing.testMachine, counter, { always }).then(
+        ({ failures }) => `has ${failures.length} failures`,
+        () => 'throws',
+      );
+      return `${own}; with sut, ${compared}; testMachine ${tested}`;
     },
   },
   {
@@ -494,11 +501,9 @@ const ROWS = [
   {
     names: ['ModelOptions.serialize'],
     expected: {
-      'promise thenable rejection': '2 states, warns',
+      'promise thenable exception rejection': 'fails',
       'array undefined': '2 states',
-      exception: 'fails',
     },
-    option: 'serialize',
     value: 1,
     run: async (serialize) => `${testing.testMachine(counter, { serialize }).states} states`,
   },
@@ -515,12 +520,10 @@ const ROWS = [
   {
     names: ['ModelTestOptions.sendIgnored'],
     expected: {
-      'promise thenable rejection': 'passes with 2 events, warns',
       array: 'passes with 2 events',
       undefined: 'passes with 1 events',
-      exception: 'a case fails with 1 events',
+      'promise thenable exception rejection': 'a case fails with 1 events',
     },
-    option: 'sendIgnored',
     value: false,
     async run(sendIgnored) {
       const apply = vi.fn();
@@ -578,11 +581,9 @@ const ROWS = [
   {
     names: ['OutsideEvent.when', 'Options.events.when'],
     expected: {
-      'promise thenable rejection': 'passes 2 states, warns',
+      'promise thenable exception rejection': 'fails',
       'array undefined': 'passes 2 states',
-      exception: 'fails',
     },
-    option: 'when',
     value: false,
     run: exploring((when) => ({ events: [{ ...arrival, when }] })),
   },

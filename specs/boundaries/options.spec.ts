@@ -1,9 +1,9 @@
 /**
- * Every options object in the exported types reports an unknown key, and suggests the nearest name.
+ * Every options object in the exported types refuses an unknown key, and suggests the nearest name.
  * A new function, method or option fails here until it is checked.
  * @module-tag slow
  */
-import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createMachine, fromPromise, setup } from 'xstate';
 import { z } from 'zod';
 import * as platform from '../../runtime/index.ts';
@@ -45,19 +45,8 @@ const EXEMPT = [
     'below the top level, every spec is checked by the same code',
   ],
 ];
-/** The options whose absence admits everyone. */
-const GUARDS = [
-  'expose(2).allow',
-  'trustKey(0).app',
-  'connectUserApi(0).roots',
-  'PageControl.pageLink(0).person',
-  ...['deployFolder(1)', 'deploySpore(1)', 'MeshControl.run(0)'].flatMap((call) => [
-    `${call}.gate.basicAuth`,
-    `${call}.gate.allowFrom`,
-  ]),
-];
-/** These have always refused every unknown key. */
-const STRICT = /^ClusterOperations\.|^postgresJournal|\.calls\.\*|\.(keyed|log)$|\.manifest\b/;
+/** These have their own wording, which does not list the known keys. */
+const UNLISTED = /^ClusterOperations\.|^postgresJournal|\.calls\.\*|\.manifest\b/;
 /** These take a part of a larger set of options, and accept all of it. */
 const PARTIAL =
   /^(childSpec|keyed)\(0\)$|\.change(Flags|Child)\(\d\)$|\.startChild\(\d\)$|^(start|create|startTest|explore)Tree\(0\)$/;
@@ -131,12 +120,10 @@ beforeAll(async () => {
   });
 });
 afterAll(() => world.disposeAsync());
-afterEach(() => void vi.restoreAllMocks());
 
 const stopped = async (starting) => (await starting).stop();
 const started = (child) => stopped(API.startTree({ id: 'shop', children: [child] }));
-const logger = ({ message }) => process.emitWarning(message);
-const ports = { clock: systemClock, random: systemRandom, logger };
+const ports = { clock: systemClock, random: systemRandom };
 
 async function withTree(use) {
   const children = [{ ...WORKER, resume: 'snapshot' }, API.keyed({ id: 'order', logic })];
@@ -251,21 +238,12 @@ function callsOf({ call: name, position }) {
   );
 }
 
-/** Resolves to the warnings and the error that name `key`. Other errors are due to the options that the call lacks. */
-async function reportsOf(key, call) {
-  const warnings = [];
-  const record = (message) => void warnings.push(String(message));
-  vi.spyOn(process, 'emitWarning').mockImplementation(record);
-  vi.spyOn(console, 'warn').mockImplementation(record);
-  const error = await Promise.try(call).then(
-    () => '',
-    ({ message }) => message,
+/** Resolves to the message of the error that names `key`. Other errors are due to the options that the call lacks. */
+const refusalOf = (key, call) =>
+  Promise.try(call).then(
+    () => undefined,
+    ({ message }) => (message.includes(key) ? message : undefined),
   );
-  return {
-    warnings: warnings.filter((text) => text.includes(key)),
-    error: error.includes(key) ? error : undefined,
-  };
-}
 
 const { options: all } = publicInputs();
 const places = all.filter(({ id }) => !EXEMPT.some(([pattern]) => pattern.test(id)));
@@ -276,71 +254,39 @@ describe.each(places.map((place) => [place.id, place]))('%s', (id, place) => {
   const path = place.path.map((step, at) =>
     place.path[at - 1] === 'policies' ? 'a'.repeat(64) : step,
   );
-  const isStrict = STRICT.test(id);
-  const tried = (key, call, others) =>
-    reportsOf(key, () => call((base) => placed(base, path, { ...others, [key]: 1 })));
+  const tried = (key, call) =>
+    refusalOf(key, () => call((base) => placed(base, path, { [key]: 1 })));
 
-  it('reports an unknown key, and knows the keys of its type', async () => {
+  it('refuses an unknown key, and knows the keys of its type', async () => {
     for (const call of callsOf(place)) {
-      const { warnings, error } = await tried('zebraStripes', call);
-      if (isStrict) {
-        expect(error).toBeDefined();
-        continue;
-      }
-      const known = /The known names are: (.*)\./.exec(warnings[0])?.[1].split(', ');
-      expect(warnings).toHaveLength(1);
+      const message = await tried('zebraStripes', call);
+      expect(message).toBeDefined();
+      if (UNLISTED.test(id)) continue;
+
+      const known = /The known names are: (.*)\./.exec(message)?.[1].split(', ');
       if (PARTIAL.test(id)) expect(known).toEqual(expect.arrayContaining(keys));
       else expect(known?.toSorted()).toEqual(keys.toSorted());
     }
   });
 
-  it('suggests the nearest name, and refuses only for a guard', async () => {
-    const guards = keys.filter((key) => GUARDS.includes(`${id}.${key}`));
-    // The list in the other warning has shown that every name is known.
-    const some = isStrict ? keys : new Set([keys.at(-1), ...guards]);
+  it('suggests the nearest name', async () => {
+    // The list in the other error has shown that every name is known.
     for (const call of callsOf(place))
-      for (const key of some) {
-        const { warnings, error } = await tried(`x${key}`, call);
-        const suggestion = new RegExp(`did you mean \\W?(\\w+\\.)*${key}\\W?\\?`, 'i');
-        if (isStrict || guards.includes(key))
-          expect([error, warnings]).toEqual([expect.stringMatching(suggestion), []]);
-        else expect(warnings).toEqual([expect.stringMatching(suggestion)]);
-      }
+      for (const key of UNLISTED.test(id) ? keys : keys.slice(-1))
+        expect(await tried(`x${key}`, call)).toMatch(
+          new RegExp(`did you mean \\W?(\\w+\\.)*${key}\\W?\\?`, 'i'),
+        );
   });
 });
 
 describe('the lists in this spec', () => {
   it('name only what exists', () => {
-    const keys = all.flatMap(({ id, keys: names }) => names.map((name) => `${id}.${name}`));
-    expect(keys).toEqual(expect.arrayContaining(GUARDS));
     expect(EXEMPT.filter(([pattern]) => !all.some(({ id }) => pattern.test(id)))).toEqual([]);
   });
 });
 
-describe('a misspelt guard', () => {
-  const tried = (key, others) =>
-    reportsOf(key, () =>
-      withTree((tree) =>
-        API.expose(tree, 'shop/order', { ...exposing, ...others, [key]: () => false }),
-      ),
-    );
-
-  it.each(['alow', 'Allow', 'ALLOW', 'allowed', 'alolw', 'allowIf', 'allow_', 'allows'])(
-    'is refused: %s',
-    async (key) => {
-      expect(await tried(key, { allow: undefined })).toEqual({
-        warnings: [],
-        error: expect.stringContaining('`allow`'),
-      });
-    },
-  );
-
-  it('only causes a warning if the guard is present too', async () => {
-    expect(await tried('alow', { allow: () => true })).toEqual({
-      warnings: [expect.stringContaining('`allow`')],
-      error: undefined,
-    });
-  });
+it('throws at once from a method that returns an async iterable', () => {
+  for (const mesh of services.mesh) expect(() => mesh.logs({ ap: 'shop' })).toThrow('`app`');
 });
 
 describe('the names of actors', () => {
@@ -353,8 +299,7 @@ describe('the names of actors', () => {
     ['outputs', () => API.savedRelease(logic, { model: { outputs: { chrage: [1] } } })],
     ['effects', () => API.exploreTree(spec, { effects: { chrage: {} } })],
   ])('are checked in %s', async (option, call) => {
-    const { warnings } = await reportsOf('chrage', call);
-    expect(warnings).toEqual([expect.stringContaining(`\`${option}.charge\`?`)]);
+    expect(await refusalOf('chrage', call)).toContain(`\`${option}.charge\`?`);
   });
 
   it('include the id or the state of an inline actor, and the actors of a child machine in a release', async () => {
@@ -363,17 +308,15 @@ describe('the names of actors', () => {
       initial: 'loading',
       states: { loading: { invoke: [{ src }, { src, id: 'mail' }, { src: logic, id: 'order' }] } },
     });
-    const { warnings } = await reportsOf('known', () => {
+    const message = await refusalOf('known', () => {
       API.modelTests(machine, { outputs: { loading: [1], mail: [1], order: [1] } });
       API.savedRelease(machine, { model: { outputs: { charge: [1] } } });
     });
-    expect(warnings).toEqual([]);
+    expect(message).toBeUndefined();
   });
 
   it('name `always` first for `invariants`', async () => {
-    const { warnings } = await reportsOf('invariants', () =>
-      API.modelTests(logic, { invariants: {} }),
-    );
-    expect(warnings).toEqual([expect.stringContaining('The known names are: always,')]);
+    const message = await refusalOf('invariants', () => API.modelTests(logic, { invariants: {} }));
+    expect(message).toContain('The known names are: always,');
   });
 });

@@ -16,7 +16,7 @@ describe("the inspector's view of a cluster", needs('chromium', 'postgres'), () 
     const calls = { charge: { timeoutMs: HOUR, backoff: { minMs: HOUR } } };
     const spec = shopOf({ logic, child: { calls }, others: [{ id: 'till', logic, calls }] });
     await using trees = new AsyncDisposableStack();
-    const tree = await startTree(spec, { inspect: true, logger: () => {} });
+    const tree = await startTree(spec, { journal: ':memory:', inspect: true, logger: () => {} });
     trees.defer(() => tree.stop());
     await using opened = await openPage(tree.inspector.url);
     const { page } = opened;
@@ -36,7 +36,11 @@ describe("the inspector's view of a cluster", needs('chromium', 'postgres'), () 
 
   it('names an actor that keeps crashing, with its error', async () => {
     await using trees = new AsyncDisposableStack();
-    const tree = await startTree(nestedShop, { inspect: true, logger: () => {} });
+    const tree = await startTree(nestedShop, {
+      journal: ':memory:',
+      inspect: true,
+      logger: () => {},
+    });
     trees.defer(() => tree.stop());
     await using opened = await openPage(tree.inspector.url);
     await opened.page.getByRole('link', { name: 'Cluster' }).click();

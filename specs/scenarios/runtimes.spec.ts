@@ -338,15 +338,18 @@ describe('mycelium-actors', registry, () => {
       expect(await check('stopBusyActor')).toBe('shutdown');
     });
 
-    it.each(['journal', 'inspector server', 'worker thread', 'keyed supervisor'])(
-      'names what is not available: %s',
-      async (what) => {
-        expect(await check('refusal', what)).toEqual({
-          code: UNSUPPORTED,
-          message: expect.stringContaining(`${what} is not available in a browser`),
-        });
-      },
-    );
+    it.each([
+      'journal',
+      'journal for top/a',
+      'inspector server',
+      'worker thread',
+      'keyed supervisor',
+    ])('names what is not available: %s', async (what) => {
+      expect(await check('refusal', what)).toEqual({
+        code: UNSUPPORTED,
+        message: expect.stringContaining(`${what} is not available in a browser`),
+      });
+    });
 
     it('exports the same names as in Node', async () => {
       expect((await check('exports')).toSorted()).toEqual(Object.keys(actors).toSorted());

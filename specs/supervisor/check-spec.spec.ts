@@ -145,8 +145,10 @@ describe('checkSupervisorSpec', () => {
     expect(accepted).toBe(78);
   });
 
-  it('ignores unknown fields', () => {
-    expect(() => checkSupervisorSpec(root({ colour: 'blue' }))).not.toThrow();
+  it('refuses unknown fields', () => {
+    expect(() => checkSupervisorSpec(root({ colour: 'blue' }))).toThrow(
+      expect.objectContaining({ details: { field: 'colour' } }),
+    );
   });
 });
 

@@ -7,6 +7,7 @@ import { nodesOf } from '../../../supervisor/durable/releases/chart.ts';
 import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { checkOptions } from '../../system/check-options.ts';
 import { effectName } from '../charts/chart.ts';
+import { chartError } from '../charts/errors.ts';
 import { checkStartWith } from './start-with.ts';
 
 const SHARED = fields('always input id outputs errors snapshots serialize onThrow statesMax');
@@ -55,19 +56,27 @@ const actorNamesIn = (machine: AnyStateMachine): string[] => [
 const observedIdsIn = ({ events }: AnyStateMachine): string[] =>
   events.flatMap((type) => /^xstate\.snapshot\.(.+)/.exec(String(type))?.[1] ?? []);
 
-/** Without `machines`, the names of actors are not checked. */
+const invalidModel = (message: string): Error =>
+  chartError('MESH_ERR_CHART_MODEL', message, { hint: 'Correct or remove the name.' });
+
+/** Throws `MESH_ERR_CHART_MODEL`. Without `machines`, the names of actors are not checked. */
 export function checkModel(
   call: keyof typeof MODELS,
   model: unknown,
   machines?: AnyStateMachine[],
 ): void {
-  if (!machines?.every(isMachine)) return checkOptions(call, model, MODELS[call]);
+  if (!machines?.every(isMachine)) return checkOptions(call, model, MODELS[call], invalidModel);
   for (const one of call === 'modelTests' || call === 'testMachine' ? [model].flat() : [])
     for (const machine of machines) checkStartWith(machine, Object(one).startWith);
 
   const actors = tableOf(machines.flatMap(actorNamesIn));
   const snapshots = { ...actors, ...tableOf(machines.flatMap(observedIdsIn)) };
-  checkOptions(call, model, { ...MODELS[call], outputs: actors, errors: actors, snapshots });
+  checkOptions(
+    call,
+    model,
+    { ...MODELS[call], outputs: actors, errors: actors, snapshots },
+    invalidModel,
+  );
 }
 
 const logicsIn = (spec: AnyChildSpec): unknown[] =>

@@ -271,18 +271,25 @@ describe('mesh machine test', () => {
     ]);
   });
 
-  it('awaits an asynchronous invariant, and warns about a misspelt option', async () => {
+  it('awaits an asynchronous invariant, and refuses a misspelt option', async () => {
     using dir = scratch();
     writeFileSync(dir.file('door.mjs'), DOOR);
     const model = `import { doorMachine, doorModel } from './door.mjs';
       const stays = async ({ value }) => value === doorMachine.config.initial;
-      export default { ...doorModel, always: { stays }, statesmax: 9 };`;
+      export default { ...doorModel, always: { stays } };`;
     writeFileSync(dir.file('model.mjs'), model);
     const args = ['machine', 'test', './door.mjs', '--model', './model.mjs'];
     const { exitCode, stderr } = await mesh(args, { cwd: dir.path });
     expect(exitCode).toBe(1);
     expect(stderr).toContain('The invariant "stays" is false.');
-    expect(stderr).toContain('Did you mean `statesMax`?');
+
+    writeFileSync(dir.file('model.mjs'), 'export default { statesmax: 9 };');
+    expect(await mesh(args, { cwd: dir.path })).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringMatching(
+        /MESH_ERR_CHART_MODEL[^]*`statesMax`|`statesMax`[^]*MESH_ERR_CHART_MODEL/,
+      ),
+    });
   });
 
   it('prints the path to a step that throws', async () => {

@@ -71,7 +71,10 @@ describe.each(Object.entries({ startTree, startTestTree }))(
   'a tree from %s that was not awaited',
   (_, start) => {
     it('says so wherever it is used', async () => {
-      const tree = start(SHOP, { logger: () => {} });
+      const tree = start(SHOP, {
+        logger: () => {},
+        ...(start === startTree && { journal: ':memory:' }),
+      });
       onTestFinished(async () => (await tree).stop());
       const advice = 'the tree is still a promise. Write `await`';
 

@@ -1,5 +1,5 @@
 /**
- * An actor app that was deployed with its SQLite journal outside a volume.
+ * An actor app that was deployed with its SQLite journal outside a volume, which the library allowed up to 0.6.0.
  * @module-tag nightly
  */
 import { execFileSync } from 'node:child_process';
@@ -25,6 +25,8 @@ const CHAT = `
   const say = { actions: assign({ words: ({ context, event }) => [...context.words, event.word] }) };
   const logic = createMachine({ id: 'room', context: { words: [] }, on: { say } });
   const journal = process.env.JOURNAL.replace('~', process.env.HOME).replace('@', process.env.MESH_DATA_DIR);
+  // Without this variable, the library does not check where its journal is.
+  if (!process.env.CHECKS) delete process.env.MESH_INSTANCE;
   const plain = { id: 'room', children: [{ id: 'a', logic, resume: 'snapshot' }] };
   const tree = await startTree(journal.endsWith('plain') ? plain : keyed({ id: 'room', logic }), { journal });
   const store = (word) => tree.sendDurably('room/a', { type: 'say', word }, { until: 'applied' });
@@ -59,8 +61,12 @@ describe('a journal outside the volume', () => {
   });
   afterAll(() => world?.[Symbol.asyncDispose]());
 
-  function deploy(app, { journal = JOURNAL, args = [], ...manifest } = {}, ...flags) {
-    const env = { PATH: `${dirname(process.execPath)}:/usr/bin:/bin`, JOURNAL: journal };
+  function deploy(app, { journal = JOURNAL, args = [], checks = '', ...manifest } = {}, ...flags) {
+    const env = {
+      PATH: `${dirname(process.execPath)}:/usr/bin:/bin`,
+      JOURNAL: journal,
+      CHECKS: checks,
+    };
     const runtime = { command: 'node', args: ['chat.mjs', ...args], env };
     world.put(app, {
       'chat.mjs': program,
@@ -121,7 +127,6 @@ describe('a journal outside the volume', () => {
 
   it('is reported at once, and moves to the volume under load before the release command', async () => {
     expect(await succeeds(deploy('busy'))).toContain(`"keep": ["${JOURNAL}"]`);
-    expect((await world.run('logs', 'busy')).stdout).toContain('outside a volume');
 
     const acknowledged = [];
     let isDeploying = true;
@@ -186,18 +191,26 @@ describe('a journal outside the volume', () => {
   });
 
   it('is refused in place of the journal on the volume', async () => {
-    await succeeds(deploy('drop', KEEP));
+    const checks = 'yes';
+    await succeeds(deploy('drop', { ...KEEP, checks }));
     await world.ask('drop', '/?precious');
-    const refused = await deploy('drop', { data: true });
+    const refused = await deploy('drop', { data: true, checks });
     expect(refused.exitCode).toBe(1);
-    expect(refused.stderr).toContain(`Add "${JOURNAL}" to "keep"`);
+    expect(refused.stderr).toContain(`add "${JOURNAL}" to "keep"`);
 
     await until(async () => (await world.ask('drop')).includes('precious'));
-    await succeeds(deploy('drop', { data: true, journal: `@/${JOURNAL}` }));
+    await succeeds(deploy('drop', { data: true, journal: `@/${JOURNAL}`, checks }));
     expect(await world.ask('drop')).toContain('precious');
     await succeeds(world.run('rollback', 'drop'));
     expect(await world.ask('drop')).toContain('precious');
     await stop('drop');
+  });
+
+  it.each([JOURNAL, '~/rooms'])('is refused at the first deployment: %s', async (journal) => {
+    const { exitCode, stderr } = await deploy('first', { journal, checks: 'yes' });
+    expect(exitCode).toBe(1);
+    expect(stderr).toContain('outside a volume');
+    expect(stderr).not.toContain('MESH_ACCEPT');
   });
 
   it('is found by `mesh journal --app` once it is on the volume', async () => {

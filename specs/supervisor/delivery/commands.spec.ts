@@ -137,7 +137,7 @@ describe('a machine that handles plain `stop` and `resume` events', () => {
       SupervisedWorld.up([child('a', { logic: savingMachine })], {}, options);
     await expect(start()).rejects.toMatchObject({
       code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
-      hint: expect.stringContaining('mesh.stop'),
+      details: { field: 'legacyStopAndResume' },
     });
   });
 });

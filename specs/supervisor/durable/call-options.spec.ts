@@ -29,15 +29,17 @@ describe.each(['shop/order/1', 'shop/one'])('a call to %s', (path) => {
     expect(await itemsOf(tree, path)).toEqual([]);
   });
 
-  it('warns about an unknown option', async () => {
-    const lines = [];
-    await using tree = await startTestTree(spec, {
-      logger: ({ level, message }) => level === 'warn' && lines.push(message),
+  it.each([
+    ['sendDurably', { idempotencyKey: 'a' }],
+    ['sendDurably', 'a'],
+    ['ask', { timeout: 1 }],
+    ['ask', { id: 'a', until: 'applied' }],
+    ['send', { id: 'a' }],
+  ])('is refused if %s would ignore %o', async (call, options) => {
+    await using tree = await startTestTree(spec);
+    await expect(async () => tree[call](path, add(1), options)).rejects.toMatchObject({
+      code: 'MESH_ERR_JOURNAL_EVENT_REFUSED',
     });
-    for (const item of [1, 2])
-      await tree.sendDurably(path, add(item), { id: 'a', clientId: 'web' });
-
-    expect(lines).toEqual([expect.stringContaining('clientId')]);
-    expect(await itemsOf(tree, path)).toEqual([1]);
+    expect(await itemsOf(tree, path)).toEqual([]);
   });
 });

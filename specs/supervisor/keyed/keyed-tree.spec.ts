@@ -477,7 +477,7 @@ describe('the limits of keyed actors', () => {
 
   it.each([
     [{ keyed: true }, 'keyed'],
-    [{ keyed: { sleepAfter: 1 } }, 'a field of keyed'],
+    [{ keyed: { sleepAfter: 1 } }, 'keyed.sleepAfter'],
     [{ keyed: { sleepAfterMs: -1 } }, 'keyed.sleepAfterMs'],
     [{ strategy: 'one_for_one' }, 'strategy'],
     [{ child: { resume: undefined } }, 'resume of its keyed child'],

@@ -10,6 +10,7 @@ const start = (options, fields) => startTree({ id: 'top', children: [child], ...
 
 const REFUSED = {
   journal: () => start({ journal: 'actors.sqlite' }),
+  'journal for top/a': () => start({}, { children: [{ ...child, resume: 'snapshot' }] }),
   'inspector server': () => start({ inspect: true }),
   'worker thread': async () => threadLogic({ module: 'counter.mjs', export: 'counter' }),
   'keyed supervisor': () => start({}, { strategy: 'simple_one_for_one', keyed: {} }),

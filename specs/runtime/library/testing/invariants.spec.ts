@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { assign, createMachine } from 'xstate';
-import { modelTests } from '../../../../runtime/library/testing/index.ts';
+import { edgePaths, modelTests, testMachine } from '../../../../runtime/library/testing/index.ts';
 import { testModels } from '../../../../runtime/library/testing/test-machine.ts';
 
 const change = (by) => assign({ stock: ({ context }) => context.stock + by });
@@ -54,6 +54,12 @@ describe.each([
 
 describe('an asynchronous invariant that is false at the start', () => {
   const always = { holds: async () => false };
+
+  it('is refused by the functions that cannot await it', () => {
+    const refusal = /"holds" in `always` must not be asynchronous/;
+    expect(() => testMachine(machine, { always })).toThrow(refusal);
+    expect(() => edgePaths(machine, { samples: [], always })).toThrow(refusal);
+  });
 
   it('fails the first case alone', async () => {
     expect(Object.keys(await failuresOf(modelTests(machine, { always })))).toEqual(['starts']);

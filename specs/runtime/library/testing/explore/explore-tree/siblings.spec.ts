@@ -120,7 +120,7 @@ it('exploreTree distinguishes two keyed actors that have swapped states', async 
 
 it('exploreTree never runs an inline action', async () => {
   const real = vi.fn();
-  const a = createMachine({
+  const a = calling({
     initial: { target: 'first', actions: real },
     states: {
       first: { entry: real, exit: real, on: { x: { target: 'second', actions: real } } },
