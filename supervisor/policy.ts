@@ -18,7 +18,7 @@ export type ChildChange = 'ready' | 'finished' | 'stopped' | Removal;
 /** With `taken_over`, the policy deals with the child, and the supervisor does not restart it. */
 export type RestartTerms = { readonly minDelayMs: number } | 'taken_over';
 export type Admission = 'admit' | 'refuse' | 'default';
-/** With `later`, the policy stops the child. Only `default` sends the stop command. */
+/** With `later`, the policy calls `continueStop`. Only `default` sends the stop command. */
 export type StopTiming = 'now' | 'later' | 'default';
 
 /** A hook that returns false, undefined or `default` leaves its step to plain supervision. */

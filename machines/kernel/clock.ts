@@ -14,6 +14,11 @@ export interface Clock {
   setTimeout(fn: () => void, delayMs: number): TimerId;
   /** Idempotent; an unknown or fired timer is ignored. */
   clearTimeout(id: TimerId): void;
+  /**
+   * Only a clock that a test advances has this. It calls `fn` once pending work has settled, which
+   * ends a wait for promises that the test will never settle.
+   */
+  whenSettled?(fn: () => void): void;
 }
 
 /** Resolves after `delayMs`, or as soon as `signal` is aborted. */

@@ -2,6 +2,8 @@
  * The progress of a call. It is a field of its promise's own snapshot, so it is stored, fitted and
  * restored at any depth.
  */
+import type { Snapshot } from 'xstate';
+
 export const CALL_FAILED = 'MESH_ERR_SUPERVISOR_CALL_FAILED';
 
 /** Identifies one attempt of a call. */
@@ -19,6 +21,8 @@ export interface CallState extends CallAttempt {
   readonly error?: string | undefined;
   /** Set if the call has ended without an `onError`, which suspends its actor. */
   readonly hasFailed?: true | undefined;
+  /** For a promise that `calls` does not name, how often its failure has crashed the actor. */
+  readonly rejections?: number;
   /** The attempts from before the last suspension, which no longer count. */
   readonly earlierAttempts?: number | undefined;
   /** The time of the `ask` that began the call, if one did. */
@@ -31,8 +35,13 @@ export interface CallState extends CallAttempt {
   readonly trace?: string;
 }
 
+export type CallSnapshot = Snapshot<unknown> & {
+  readonly input?: unknown;
+  readonly call?: CallState;
+};
+
 export interface StoredCall extends CallState {
-  /** The name of the promise in `calls`. */
+  /** The name of the promise in `setup`. */
   readonly name: string;
 }
 
@@ -49,7 +58,7 @@ export function callIn(snapshot: unknown): CallState | undefined {
 }
 
 export const isRunning = (call: CallState): boolean =>
-  call.dueAtMs === undefined && !call.hasFailed;
+  call.attempt > 0 && call.dueAtMs === undefined && !call.hasFailed;
 
 /** Ranks stay exact with this many places in a millisecond, and with this offset until the year 2109. */
 const PLACES = 1024;

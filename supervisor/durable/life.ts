@@ -28,6 +28,10 @@ export class Life {
   cell: Cell | undefined = undefined;
   /** What has crashed the incarnation. */
   source: FailureSource | undefined = undefined;
+  /** Set if a promise has crashed the incarnation with its last attempt. */
+  callError: CodedError | undefined = undefined;
+  /** Set once the actor only waits for its running promises, before a stop or a move. */
+  isLeaving = false;
   /** The error that prevented one of its steps from being written. */
   writeError: CodedError | undefined = undefined;
   /** See `Failure.streak`. Undefined once the incarnation has handled an outside event. */
@@ -67,6 +71,11 @@ export class Life {
 
   get storesSteps(): boolean {
     return this.phase === 'live' || this.phase === 'catchingUp';
+  }
+
+  /** Whether a new promise is only stored, and starts in the next incarnation. */
+  get postponesPromises(): boolean {
+    return this.isLeaving && this.storesSteps;
   }
 
   addOverdue(timer: Life['overdue'][number]): void {

@@ -1,13 +1,11 @@
 /**
- * The steps from `mesh.stop` on are not stored, so a restored actor repeats a promise or a timer that
- * finished during the shutdown. The record therefore lists the messages that this work has sent, and
- * the restored actor leaves those out. They cannot simply be left to it, because some only a stopping
- * actor sends, and some actors are never restored.
+ * The steps from `mesh.stop` on are not stored, so a restored actor repeats a promise that has outlasted
+ * its grace period, or a timer, if that finished during the shutdown. The record therefore lists the
+ * messages and actions of this work, and the restored actor leaves those out. They cannot simply be left
+ * to it, because some come only from a stopping actor, and some actors are never restored.
  */
-import { isPromiseLogic } from '../calls/call-policy.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { descendantsOf } from '../xstate/child-machines.ts';
-import { internals } from '../xstate/shape.ts';
 import type { Deadline, Deadlines } from './deadlines.ts';
 import type { PersistenceHost } from './persistence.ts';
 import { storedJsonOf } from './plain-json.ts';
@@ -52,7 +50,7 @@ export class RepeatedWork {
   /** Returns each pending promise and timer, with a key that a restore does not change. */
   #pending(): Map<Work, string> {
     const pending = new Map<Work, string>();
-    for (const cell of descendantsOf(this.#top).filter(isPromise))
+    for (const cell of descendantsOf(this.#top).filter(hasCall))
       pending.set(cell, this.#nameOf(cell));
     for (const [cell, deadline] of this.#deadlines.all())
       pending.set(deadline, `${this.#nameOf(cell)} ${deadline.event.type} ${deadline.dueAtMs}`);
@@ -76,7 +74,7 @@ export class RepeatedWork {
   /** `cell` is the promise that gets an event, or the machine whose `deadline` has sent one. */
   beginStep(cell: Cell, type: string, deadline?: Deadline): void {
     const chain = this.#chains.get(deadline ?? cell);
-    const isWork = chain && (deadline || isPromise(cell));
+    const isWork = chain && (deadline || hasCall(cell));
     this.#step = isWork ? { chain, cause: `${this.#nameOf(cell)} ${type}` } : undefined;
   }
 
@@ -92,13 +90,35 @@ export class RepeatedWork {
    * The fields of the event are not compared, because they often hold a new result or the time.
    */
   takeSent(path: string, type: string): boolean {
-    if (!this.#step) return false;
+    return this.#take(`${path} ${type}`, (rest) => rest === '') !== undefined;
+  }
+
+  /** Removes the first entry of the running step that begins with `start`, and returns its rest. */
+  #take(start: string, accepts: (rest: string) => boolean): string | undefined {
+    if (!this.#step) return undefined;
     const { chain, cause } = this.#step;
+    const prefix = `${cause} ${start}`;
     const at = chain.skipped.findIndex(
-      ([position, message]) =>
-        position === chain.position && message === `${cause} ${path} ${type}`,
+      ([position, entry]) =>
+        position === chain.position &&
+        entry.startsWith(prefix) &&
+        accepts(entry.slice(prefix.length)),
     );
-    return at >= 0 && chain.skipped.splice(at, 1).length > 0;
+    return at < 0 ? undefined : chain.skipped.splice(at, 1)[0]?.[1].slice(prefix.length);
+  }
+
+  /** Whether an earlier incarnation has run this action or listener of the running step. Lists it if not. */
+  hasRun(cell: Cell, effect: string): boolean {
+    if (this.takeSent(this.#nameOf(cell), effect)) return true;
+    if (this.isNoting) cell.durability?.undo.add(this.note(this.#nameOf(cell), effect, undefined));
+    return false;
+  }
+
+  /** Gives a promise of the running step the key that it had in an earlier incarnation, or lists `key`. */
+  keyFor(promise: Cell, key: string): string {
+    const earlier = this.#take(`${this.#nameOf(promise)} key `, () => true);
+    if (!earlier && this.isNoting) this.note(this.#nameOf(promise), `key ${key}`, undefined);
+    return earlier ?? key;
   }
 
   /** Whether a restored actor will repeat the running step. */
@@ -142,6 +162,3 @@ export class RepeatedWork {
     return lists.length > 0 ? Object.fromEntries(lists) : undefined;
   }
 }
-
-const isPromise = (cell: Cell): boolean =>
-  isPromiseLogic(internals(cell.actor).logic) || hasCall(cell);

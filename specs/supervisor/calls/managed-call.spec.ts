@@ -313,17 +313,6 @@ describe('callOf', () => {
       actor.start().send({ type: 'pay' });
     expect([attempts[1].attempt, keyCount(attempts)]).toEqual([1, 2]);
   });
-
-  it('warns if a durable actor would lose the key', async () => {
-    const lines = [];
-    await using tree = await startBilling(
-      'durable',
-      { logic: billing(hang).logic },
-      { logger: (line) => lines.push(line.message) },
-    );
-    await tree.tell('pay');
-    expect(lines).toContainEqual(expect.stringContaining('callOf'));
-  });
 });
 
 describe('calls', () => {

@@ -37,6 +37,7 @@ describe('the first snapshot of a child', () => {
       expect(contextOf(next)).toEqual({ log: ['seen'] });
       expect(next.tree.snapshotOf('root/a').children.job.getSnapshot()).toEqual({
         status: 'active',
+        call: expect.any(Object),
       });
     }
   });
