@@ -77,6 +77,12 @@ export type SupervisorReport =
       readonly periodMs: number;
       readonly child: string;
     })
+  /** A child of a pool without `intensity` exceeded its own restart limit, and was removed. */
+  | (ChildReport & {
+      readonly type: 'restart_limit';
+      readonly intensity: number;
+      readonly periodMs: number;
+    })
   /** A durable child was suspended. Its siblings keep running. Test `suspended` instead of this type. */
   | (ChildReport & { readonly type: 'set_aside'; readonly cause: ErrorJson })
   /** The supervisor gave up and escalated to its parent. `to` is undefined for the root. */
@@ -253,6 +259,7 @@ const LEVELS: Readonly<Partial<Record<SupervisorReportType, 'warn' | 'error'>>> 
   rejection: 'warn',
   start_error: 'error',
   shutdown_error: 'warn',
+  restart_limit: 'warn',
   escalation: 'error',
   set_aside: 'error',
   quarantine: 'error',
@@ -280,6 +287,8 @@ function formatReport(report: SupervisorReport): string {
       return `${path} did not start: ${formatCause(path, report.cause)}`;
     case 'shutdown_error':
       return `${path} did not stop cleanly: ${formatExit(path, report.reason)}`;
+    case 'restart_limit':
+      return `${path} was removed from its pool, because it exited again within ${report.periodMs} ms of a restart. To allow more restarts, set the pool's \`intensity\`.`;
     case 'escalation':
       return `${path} has exited: ${formatCause(path, report.cause)}`;
     case 'set_aside':

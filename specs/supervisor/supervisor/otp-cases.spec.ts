@@ -48,6 +48,7 @@ describe('a child whose restart always fails', () => {
     let isBroken = false;
     const onStart = () => (isBroken ? 'throw' : 'up');
     await using world = await ofTwo(strategy, { input: { onStart } });
+    await world.tree.changeFlags('root', { intensity: 1 });
     isBroken = true;
     await world.crash('b');
     expect(await ends(world)).toBe('shutdown');
