@@ -8,6 +8,7 @@ import type { Defer, Logger } from '../ports.ts';
 import { hintFor, isTimeout } from './database-hints.ts';
 import { clusterError } from './errors.ts';
 import type { Kind } from './kind.ts';
+import type { MemoryBudget } from './memory-budget.ts';
 import type { ClusterStore, Message } from './store.ts';
 
 const RETRY_MS_MIN = 50;
@@ -27,6 +28,7 @@ export interface ClusterScope {
   readonly kinds: readonly Kind[];
   readonly clock: Clock;
   readonly defer: Defer;
+  readonly memory: MemoryBudget;
   readonly logger: Logger | undefined;
   /** This process's first node number, which it keeps as its inbox after rejoining. */
   readonly inbox: number;

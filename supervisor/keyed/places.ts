@@ -12,16 +12,17 @@ export class BackgroundPlaces {
   isBlocked = false;
   /** How many actors may be awake after a message has woken one. `review` updates it. */
   messageLimit: number;
-  readonly #max: number;
+  /** The kind's `maxChildren`, or fewer if memory is short. `review` updates it. */
+  max: number;
   readonly #paths = new Set<string>();
 
   constructor(awakeMax: number) {
-    this.#max = awakeMax;
+    this.max = awakeMax;
     this.messageLimit = awakeMax;
   }
 
   get isFull(): boolean {
-    return this.#paths.size >= this.#max;
+    return this.#paths.size >= this.max;
   }
 
   /** Returns false if no place is left. */
@@ -35,11 +36,12 @@ export class BackgroundPlaces {
   }
 
   /** Frees the places of the actors that have done their work, once places get scarce. */
-  review(isBusy: (path: string) => boolean): void {
-    if (this.#paths.size >= this.#max / 2)
+  review(max: number, isBusy: (path: string) => boolean): void {
+    this.max = max;
+    if (this.#paths.size >= this.max / 2)
       for (const path of this.#paths) if (!isBusy(path)) this.#paths.delete(path);
-    const reserve = Math.ceil(this.#max * RESERVED_SHARE);
-    this.messageLimit = Math.max(this.#max, this.#paths.size + reserve);
+    const reserve = Math.ceil(this.max * RESERVED_SHARE);
+    this.messageLimit = Math.max(this.max, this.#paths.size + reserve);
   }
 }
 

@@ -18,15 +18,19 @@ import type { LossPolicy } from '../durable/stored-errors.ts';
 import { DirectRequest } from './direct-request.ts';
 import { Backlog } from './backlog.ts';
 import { clusterError } from './errors.ts';
+import { textBytes } from './heap-size.ts';
 import { LockedRecipients } from './locked-recipients.ts';
 import { Loop, type ClusterScope } from './loop.ts';
+import type { Account } from './memory-budget.ts';
 import { BATCH_CHARS_MAX, BATCH_MAX, IdLocked, type Message, type PostedMessage } from './store.ts';
 
 export const MESSAGE_CHARS_MAX = 1024 * 1024;
 /** The ID and the path together must fit in a database index. */
 const ID_CHARS_MAX = 256;
 const QUEUED_MAX = 100_000;
-const QUEUED_CHARS_MAX = 128 * 1024 * 1024;
+const QUEUED_BYTES_MAX = 256 * 1024 * 1024;
+/** A queued message without its text: the object, its callbacks and its sender's promise. */
+const MESSAGE_BYTES = 500;
 /** Deadlines are checked in batches, so that all messages share one timer. */
 const SWEEP_MS = 100;
 /** The pause between two counts of a long queue, in which other work can run. */
@@ -56,12 +60,12 @@ export class SendQueue {
   readonly #direct: DirectPath;
   readonly #loop: Loop;
   readonly #backlog: Backlog;
+  readonly #account: Account;
   readonly #locked: LockedRecipients;
   /** The latest admission of each client. The next one waits for it, which keeps the client's order. */
   readonly #admissions = new WeakMap<SqlClient, Promise<unknown>>();
   /** The queued messages, including the batch in flight. */
   #messages: OutgoingMessage[] = [];
-  #chars = 0;
   #batch = 0;
   #sweep: TimerId;
   #onEmpty: (() => void) | undefined;
@@ -69,20 +73,34 @@ export class SendQueue {
   constructor(scope: ClusterScope, direct: DirectPath) {
     this.#scope = scope;
     this.#direct = direct;
+    this.#account = scope.memory.open();
     this.#loop = new Loop(scope, 'outbox', () => this.#turn());
     this.#backlog = new Backlog(scope, this.#loop);
     this.#locked = new LockedRecipients(scope);
   }
 
+  /** An empty queue accepts a message, so that another tree's queue cannot block it. */
+  get #isFull(): boolean {
+    const { length } = this.#messages;
+    if (length >= QUEUED_MAX || this.#account.bytes >= QUEUED_BYTES_MAX) return true;
+    return length > 0 && this.#scope.memory.isQueueFull;
+  }
+
+  #charge(bytes: number): void {
+    const before = this.#account.bytes;
+    this.#account.charge(bytes);
+    this.#scope.memory.queuedBytes += this.#account.bytes - before;
+  }
+
   /** Returns false if the message was rejected immediately. */
   add(message: OutgoingMessage): boolean {
-    if (this.#messages.length >= QUEUED_MAX || this.#chars >= QUEUED_CHARS_MAX) {
+    if (this.#isFull) {
       const reason = `${this.#messages.length} events are waiting to be stored`;
       message.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', message.path, reason));
       return false;
     }
     this.#messages.push(message);
-    this.#chars += message.event.length;
+    this.#charge(bytesOf(message));
     if (message.deadlineMs < Infinity) this.#arm();
     if (this.#messages.length === 1 || !this.#locked.isEmpty) this.#loop.wake();
     return true;
@@ -142,6 +160,8 @@ export class SendQueue {
   stop(): void {
     this.#loop.stop();
     this.#scope.clock.clearTimeout(this.#sweep);
+    this.#charge(-this.#account.bytes);
+    this.#account.close();
     for (const message of this.#messages.splice(0)) this.#timeOut(message);
   }
 
@@ -197,7 +217,7 @@ export class SendQueue {
 
   /** The messages must be in the order of the queue. */
   #remove(messages: readonly OutgoingMessage[]): void {
-    for (const { event } of messages) this.#chars -= event.length;
+    this.#charge(-messages.reduce((sum, message) => sum + bytesOf(message), 0));
     const isFront = this.#messages[messages.length - 1] === messages.at(-1);
     if (isFront) this.#messages.splice(0, messages.length);
     else {
@@ -245,6 +265,8 @@ export class SendQueue {
     message.reject(journalError('MESH_ERR_JOURNAL_EVENT_TIMED_OUT', text, options));
   }
 }
+
+const bytesOf = ({ event }: OutgoingMessage): number => MESSAGE_BYTES + textBytes(event);
 
 const mailboxFull = ({ path, capacity }: OutgoingMessage): CodedError =>
   refused('MESH_ERR_CLUSTER_MAILBOX_FULL', path, `${capacity} events are already waiting for it`);

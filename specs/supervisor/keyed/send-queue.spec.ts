@@ -1,11 +1,12 @@
 import { describe, expect, it } from 'vitest';
+import { MemoryBudget } from '../../../supervisor/keyed/memory-budget.ts';
 import { MESSAGE_CHARS_MAX, SendQueue } from '../../../supervisor/keyed/send-queue.ts';
 import { outcomeOf } from '../../support/durable-world.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';
 
 const LARGEST = 'x'.repeat(MESSAGE_CHARS_MAX);
-/** The send queue holds 128 MiB. */
-const FITTING = 128;
+/** The send queue holds 256 MiB. */
+const FITTING = 256;
 
 /** Its store discards every event, as if the receiver had handled it at once. */
 function outboxWorld() {
@@ -15,6 +16,7 @@ function outboxWorld() {
     store,
     clock,
     kinds: [{ capacity: 0 }],
+    memory: new MemoryBudget(),
     defer: queueMicrotask,
     posted: () => {},
   });
@@ -52,6 +54,7 @@ describe('SendQueue', () => {
       kinds: [{ capacity: 0 }],
       store,
       clock: new VirtualClock(),
+      memory: new MemoryBudget(),
       defer: queueMicrotask,
       posted: () => {},
     });
