@@ -234,14 +234,10 @@ export function orphansSuite(name, journalOf, { isKeyed = true, isShared = false
       expect(log).toMatchObject([{ level: 'warn', message: expect.stringContaining('room/a') }]);
     });
 
-    it('warns of a lost context field, and accepts an endless machine without accepting misfits', async () => {
+    it('refuses a renamed context field, and accepts an endless machine without accepting misfits', async () => {
       const changed = (config) => kind({ logic: roomOf(config) });
       await run(kind(), {}, 'room/a', say('first'));
-      await run(changed({ context: { messages: [], friend: null } }));
-      expect(log[0]).toMatchObject({
-        level: 'warn',
-        message: expect.stringContaining('field said'),
-      });
+      await refuses(changed({ context: { messages: [], friend: null } }), 'field said');
 
       await refuses(changed({ states: { open: {} } }), 'MESH_ACCEPT=stranded');
       vi.stubEnv('MESH_ACCEPT', 'stranded');

@@ -58,6 +58,7 @@ export const CHART_ERRORS = {
     explain:
       'Some actors stored by the old release could not continue under the new one. `held`: their ' +
       'records are incompatible with the new machine, so they would be suspended until a compatible release. ' +
+      '`misread`: they would continue with wrong data, for example after a context field was renamed. ' +
       '`stranded`: they would run, but could no longer reach a final state. Declare renames in ' +
       "the machine's `meta.renamed`, convert other changes in `resume.migrate`, or keep the old " +
       'states until no actor is in them.',

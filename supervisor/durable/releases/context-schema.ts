@@ -1,12 +1,15 @@
 /** Checks stored contexts against the Standard Schema in a machine's `schemas.context`. */
 import type { AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { catchingRejection } from '../../callbacks.ts';
+import { catchingRejection, isThenable } from '../../callbacks.ts';
+import { supervisorError } from '../../errors.ts';
 import { copyOfData } from '../../xstate/own-context.ts';
 import { isMachine } from '../../xstate/shape.ts';
 import { PLACEHOLDER, XSTATE_MARK } from '../placeholders.ts';
 import { isPlainObject } from '../verbatim.ts';
 import { familyOf, logicOf } from './chart.ts';
+import { contextSchemaOf, partsOf } from './details.ts';
+import { neutralContext } from './initial-context.ts';
 import { isEqual } from './equal-data.ts';
 import type { SavedMachine } from './fit.ts';
 
@@ -16,6 +19,7 @@ interface Issue {
 }
 
 interface Schema {
+  readonly vendor: string;
   validate(value: unknown): { readonly value?: unknown; readonly issues?: readonly Issue[] };
 }
 
@@ -24,12 +28,53 @@ type Fields = Record<PropertyKey, unknown>;
 export type Conformed =
   /** The context has the schema's defaults. It is the same object if it lacked none. */
   | { readonly type: 'valid'; readonly context: object; readonly problem?: string }
+  /** `unchecked`: the context is valid, but the schema's defaults cannot be told from its transforms. */
   | { readonly type: 'invalid' | 'unchecked'; readonly problem: string };
 
 const MASK = '*';
+const ASYNC_FUNCTION = /^async\b[^]*(=>|\{)/;
 
-export const schemaOf = ({ schemas }: AnyStateMachine): Schema | undefined =>
-  (schemas as { context?: { '~standard'?: Schema } } | undefined)?.context?.['~standard'];
+/** Zod returns a promise if a check throws. */
+const UNFINISHED = { issues: [] };
+
+export const schemaOf = (machine: AnyStateMachine): Schema | undefined =>
+  (contextSchemaOf(machine) as { '~standard'?: Schema } | undefined)?.['~standard'];
+
+/** A check that could not run has failed. Its rejection must not end the process. */
+function validated(schema: Schema, value: unknown): ReturnType<Schema['validate']> {
+  const result = catchingRejection(schema.validate(value), () => {});
+  return isThenable(result) ? UNFINISHED : result;
+}
+
+/** Zod also returns a promise for a check that throws, and reaches an asynchronous one only with a valid value. */
+function isAsynchronous(machine: AnyStateMachine, schema: Schema): boolean {
+  const context = neutralContext(machine) ?? {};
+  try {
+    if (schema.vendor !== 'zod')
+      return [undefined, context].every((value) => validated(schema, value) === UNFINISHED);
+
+    const zod = contextSchemaOf(machine) as { safeParse(value: unknown): unknown };
+    if (partsOf(zod).some((part) => ASYNC_FUNCTION.test(part))) return true;
+    zod.safeParse(context);
+    return false;
+  } catch (error) {
+    return error?.constructor.name === '$ZodAsyncError';
+  }
+}
+
+/** Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID` for a schema that cannot check a stored context. */
+export function assertSynchronousSchema(path: string, machine: AnyStateMachine): void {
+  const schema = schemaOf(machine);
+  if (!schema || !isAsynchronous(machine, schema)) return;
+  throw supervisorError(
+    'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+    `Invalid spec for ${path}: \`schemas.context\` of machine ${machine.id} is asynchronous, so it cannot check a stored context.`,
+    {
+      hint: "Use a synchronous schema, such as Zod's without `async` checks. Yup's is always asynchronous.",
+      details: { path },
+    },
+  );
+}
 
 const families = new WeakMap<AnyStateMachine, boolean>();
 
@@ -45,12 +90,11 @@ export function conformed(machine: AnyStateMachine, context: object): Conformed 
   if (!schema) return { type: 'valid', context };
 
   try {
-    // The result of an asynchronous schema is not used, and its rejection must not end the process.
-    const result = catchingRejection(schema.validate(context), () => {});
-    if ('then' in result)
+    const result = validated(schema, context);
+    if (result === UNFINISHED)
       return {
-        type: 'unchecked',
-        problem: 'its `schemas.context` is asynchronous, so it is not used',
+        type: 'invalid',
+        problem: 'a check in its `schemas.context` threw, or is asynchronous',
       };
 
     const [issue] = result.issues ?? [];
@@ -101,9 +145,9 @@ function withDefaults(schema: Schema, stored: object, parsed: unknown): Conforme
 /** A transform can also add keys. A default does not change the result, and does not come from a dropped key. */
 function areDefaults(schema: Schema, stored: object, parsed: unknown, filled: object): boolean {
   const kept = merged(stored, parsed, sharedKeys);
-  const fromKept = schema.validate(kept).value;
+  const fromKept = validated(schema, kept).value;
   return (
-    isEqual(schema.validate(filled).value, parsed) &&
+    isEqual(validated(schema, filled).value, parsed) &&
     fromKept !== undefined &&
     merged(fromKept, parsed, allKeys) === fromKept
   );
@@ -199,7 +243,7 @@ function isDictionaryKey(schema: Schema, context: object, path: readonly Propert
   const parent = path.slice(0, -1).reduce<unknown>(partOf, probe) as Fields;
   const key = path.at(-1) as PropertyKey;
   const hasIssueAt = (last: PropertyKey) =>
-    (schema.validate(probe).issues ?? []).some((one) =>
+    (validated(schema, probe).issues ?? []).some((one) =>
       [...path.slice(0, -1), last].every((part, at) => keysOf(one)[at] === part),
     );
 

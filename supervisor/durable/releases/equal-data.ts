@@ -3,6 +3,8 @@ export const isEqual = (a: unknown, b: unknown): boolean => textOf(a) === textOf
 
 function comparable(_: string, part: unknown): unknown {
   if (typeof part === 'bigint') return `${part}n`;
+  // JSON would take a placeholder for an unknown input for `undefined`.
+  if (typeof part === 'function') return { function: true };
   if (typeof part !== 'object' || part === null || Array.isArray(part)) return part;
   if (part instanceof Map || part instanceof Set) return [...part];
 

@@ -25,8 +25,10 @@ import {
   type Wait,
 } from './chart.ts';
 import { conformed } from './context-schema.ts';
+import { detailsOf } from './details.ts';
 import { isEqual } from './equal-data.ts';
 import { INIT, needsEvent } from './eventless.ts';
+import { ANY_INPUT, initialContext } from './initial-context.ts';
 import {
   initialFields,
   inputFrom,
@@ -54,10 +56,14 @@ interface FitChange {
 export interface Fitted {
   readonly record: DurableRecord;
   readonly changes: readonly FitChange[];
-  /** Describes what the release leaves undone, such as `entry` actions, and the contexts that fail their schema. */
+  /** Describes what the release leaves undone, such as `entry` actions. The release check refuses these. */
+  readonly losses?: readonly string[];
+  /** The losses, and the contexts that fail their schema. */
   readonly warnings?: readonly string[];
-  /** The context fields that got their initial values. An entry without a field stands for a schema's defaults. */
-  readonly added?: readonly { readonly machine: string; readonly field?: string }[];
+  /** The snapshot that was fitted: the result of `migrate`, or else the stored one. */
+  readonly migrated?: SavedMachine;
+  /** The context fields that got their initial values. The empty name stands for a schema's defaults. */
+  readonly added?: readonly string[];
   /**
    * The new ID path of each surviving child, keyed by its old IDs joined with `/`. Absent if
    * nothing was fitted.
@@ -117,8 +123,9 @@ interface OldWait {
 interface Result extends FitOptions {
   readonly stored: DurableRecord;
   readonly changes: FitChange[];
+  readonly losses: Set<string>;
   readonly warnings: Set<string>;
-  readonly added: NonNullable<Fitted['added']>[number][];
+  readonly added: string[];
   /** The waits that are running or completed. All others start. */
   readonly waits: Set<string>;
   /** The new form of each surviving deadline. */
@@ -163,6 +170,7 @@ export function fit(
     ...options,
     stored,
     changes: [],
+    losses: new Set(),
     warnings: new Set(),
     added: [],
     waits: new Set(),
@@ -187,8 +195,11 @@ export function fit(
   const { changes, mail, added } = result;
   const waits = [...result.waits];
   const release = releaseOf(machine) as string;
-  const record = { ...stored, snapshot, release, waits, deadlines, mail };
-  return { record, changes, warnings: [...result.warnings], added, addresses };
+  const details = detailsOf(machine);
+  const record = { ...stored, snapshot, release, details, waits, deadlines, mail };
+  const losses = [...result.losses];
+  const warnings = [...losses, ...result.warnings];
+  return { record, changes, losses, warnings, migrated: saved, added, addresses };
 }
 
 class MachineFit {
@@ -237,7 +248,7 @@ class MachineFit {
       return { ...ref, id: this.#idOf(ref.id) };
     });
     const context = this.#conformed({ ...this.#defaults(), ...(kept as object) });
-    this.#warnOfEntries(nodes);
+    this.#noteEntries(nodes);
 
     for (const wait of fresh) this.#begin(wait, context);
     this.#moveDeadlines();
@@ -310,12 +321,14 @@ class MachineFit {
   }
 
   /** A release puts the actor into the states that it adds, but runs none of their actions. */
-  #warnOfEntries(nodes: readonly StateNode[]): void {
+  #noteEntries(nodes: readonly StateNode[]): void {
     const paths = leavesOf(this.#target.saved.value).flatMap(withAncestors);
     const stored = new Set(paths.map((path) => this.#nodeAt(path)));
     for (const node of nodes)
       if (node.parent && !stored.has(node) && [node.config.entry ?? []].flat().length > 0)
-        this.#warn(`it is put into the new state ${node.id}, whose \`entry\` actions do not run`);
+        this.#noteLoss(
+          `it is put into the new state ${node.id}, whose \`entry\` actions do not run`,
+        );
   }
 
   /** Returns the context with the defaults of its schema. A finished machine is never refused. */
@@ -331,7 +344,7 @@ class MachineFit {
     if (result.problem) warnings.add(`machine ${machine}: ${result.problem}`);
     if (result.type !== 'valid') return context;
 
-    if (result.context !== context) added.push({ machine });
+    if (result.context !== context) added.push('');
     return result.context;
   }
 
@@ -594,19 +607,18 @@ class MachineFit {
     });
     const lacking = fields.filter(({ lacksActor }) => lacksActor).map(({ name }) => name);
     if (lacking.length > 0)
-      this.#warn(
+      this.#noteLoss(
         `its new context fields (${lacking.join(', ')}) lack their actors, because resuming spawns nothing`,
       );
 
     const known = fields.filter(({ value }) => value !== undefined && !Number.isNaN(value));
-    for (const { name: field, isNew } of known)
-      if (isNew) this.#result.added.push({ machine: this.#machine.id, field });
+    for (const { name, isNew } of known) if (isNew) this.#result.added.push(name);
     return Object.fromEntries(known.map(({ name, value }) => [name, value]));
   }
 
-  #warn(problem: string): void {
+  #noteLoss(problem: string): void {
     if (this.#target.saved.status === 'active' && !this.#result.isUpgrade)
-      this.#result.warnings.add(`machine ${this.#machine.id}: ${problem}`);
+      this.#result.losses.add(`machine ${this.#machine.id}: ${problem}`);
   }
 
   #initialFields(): InitialField[] {
@@ -628,22 +640,24 @@ class MachineFit {
           },
         };
         const fields = initialFields(() => context(args) as Fields, stored);
-        const names = fields.flatMap(({ name, isNew }) => (isNew ? [name] : [])).join(', ');
-        if (names && !isExact)
-          this.#warn(
-            `its new context fields (${names}) are computed without its whole input, which is not stored`,
-          );
+        if (!isExact) this.#noteGuesses(fields.filter(({ isNew }) => isNew));
         return fields;
       } catch {
         // The context needs more than this input. The error may quote user data, so it is not logged.
       }
 
-    // Some callers do not know the input of the top machine.
-    if (this.#target.to.length > 0)
-      this.#warn(
-        'it gets no new context fields, because its `context` function throws with the available input',
-      );
+    // The release check knows whether the function has new fields.
     return [];
+  }
+
+  /** A field that is the same for any input does not need the original one. */
+  #noteGuesses(fields: readonly InitialField[]): void {
+    const other = fields.length > 0 ? initialContext(this.#machine, () => ANY_INPUT) : undefined;
+    const guessed = fields.filter(({ name, value }) => !other || !isEqual(value, other[name]));
+    if (guessed.length > 0)
+      this.#noteLoss(
+        `its new context fields (${guessed.map(({ name }) => name).join(', ')}) are computed without its whole input, which is not stored`,
+      );
   }
 
   /** The inputs to try, best first. An empty one still gives the fields that do not depend on it. */

@@ -32,7 +32,7 @@ export const ORIGINS_CHARS_MAX = 64 * 1024;
 
 const origins = new WeakMap<ActorInternals, WrittenOrigin | undefined>();
 
-const isFields = (value: unknown): value is Fields =>
+export const isFields = (value: unknown): value is Fields =>
   typeof value === 'object' && value !== null && isPlainObject(value);
 
 /** Returns a child machine's origin in its stored form, which is computed only once. */

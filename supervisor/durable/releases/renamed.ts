@@ -18,6 +18,7 @@ import {
   withAncestors,
   type StateNode,
 } from './chart.ts';
+import { assertSynchronousSchema } from './context-schema.ts';
 
 /**
  * Maps old names to new ones, so that saved actors survive a rename. An old name must no longer
@@ -59,12 +60,15 @@ export function nodeAtStoredPath(machine: AnyStateMachine, path: string): StateN
 const checked = new WeakSet<object>();
 
 /**
- * Validates the rename tables of a machine and its child machines. Throws
+ * Validates the rename tables and context schemas of a machine and its child machines. Throws
  * `MESH_ERR_SUPERVISOR_SPEC_INVALID`.
  */
 export function checkRenamed(path: string, logic: AnyStateMachine): void {
   if (checked.has(logic)) return;
-  for (const machine of familyOf(logic)) checkTable(path, machine);
+  for (const machine of familyOf(logic)) {
+    checkTable(path, machine);
+    assertSynchronousSchema(path, machine);
+  }
   checked.add(logic);
 }
 

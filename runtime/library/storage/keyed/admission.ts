@@ -7,7 +7,7 @@ import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 
 /** The check stops after this long, so that a start with any number of actors takes under 10 s. */
 export const CHECK_MS = 7000;
-/** This many actors of each state are checked first. If the release seems unchanged, only they are. */
+/** This many actors of each state are checked first. */
 export const SAMPLES = 20;
 /** `mesh` shows a refusal of up to this length. */
 const MESSAGE_CHARS_MAX = 900;

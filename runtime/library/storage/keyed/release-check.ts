@@ -1,5 +1,6 @@
 /** Checks a release against the stored actors of one supervisor or child, within a time limit. */
 import { crc32 } from 'node:zlib';
+import type { AnyStateMachine } from 'xstate';
 import type { Clock } from '../../../../machines/kernel/clock.ts';
 import type { Logger } from '../../../../supervisor/index.ts';
 import { PAUSED } from '../../../../supervisor/keyed/admin/operations-store.ts';
@@ -11,6 +12,10 @@ import { fromPlainJson } from '../../../../supervisor/durable/plain-json.ts';
 import { isNewer, type DurableRecord } from '../../../../supervisor/durable/record.ts';
 import { leavesOf } from '../../../../supervisor/durable/releases/chart.ts';
 import type { SavedMachine } from '../../../../supervisor/durable/releases/fit.ts';
+import {
+  matchesEarlierFormat,
+  releaseOf,
+} from '../../../../supervisor/durable/releases/release.ts';
 import { catchingRejection } from '../../../../supervisor/callbacks.ts';
 import { onMisfitOf } from '../../../../supervisor/durable/resume-options.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
@@ -30,8 +35,6 @@ interface Terms {
   readonly logger: Logger | undefined;
   /** The monotonic time at which the check stops. */
   readonly endMs: number;
-  /** Set if no finding can be blamed on this release. */
-  readonly onlyWarns: boolean;
 }
 
 /**
@@ -42,7 +45,7 @@ export async function checkActors(
   actors: AsyncIterable<StoredActor> | Iterable<StoredActor>,
   kind: Candidate,
   old: StoredRelease | undefined,
-  { clock, logger, endMs, onlyWarns }: Terms,
+  { clock, logger, endMs }: Terms,
 ): Promise<string[]> {
   const { logic, resume } = kind.template;
   const { version } = kind.tag;
@@ -50,9 +53,17 @@ export async function checkActors(
   if (!isMachine(logic) || onMisfitOf(resume) === 'fresh') return [];
 
   const warn = (message: string): void => logger?.({ level: 'warn', message: shortened(message) });
-  const { chart, finishing = [], shapes, childHandlers } = old ?? {};
+  const { chart, finishing = [], shapes, traits, childHandlers } = old ?? {};
   const root = (chart as OldChart | undefined)?.root;
-  const check = new Check({ ...(root && { root }), finishing, shapes, childHandlers }, logic, {
+  const migratesTo = old?.migrate === undefined ? undefined : old.version;
+  const known = {
+    finishing,
+    shapes,
+    traits: traits as OldChart['traits'],
+    childHandlers,
+    migratesTo,
+  };
+  const check = new Check({ ...(root && { root }), ...known }, logic, {
     // As at run time, a machine without a version never migrates.
     migrate: version === undefined ? undefined : resume.migrate,
     version,
@@ -72,13 +83,15 @@ export async function checkActors(
     }
     count++;
     if (!record) continue;
+    // A library before 0.6.0 described releases in other ways, so only a record shows an unchanged machine.
+    if (!old?.renamed && isWrittenBy(logic, version, record)) return [];
     for (const what of check.record(path, record, () => inputOf(kind, path)))
-      if (!onlyWarns && !caused.has(what) && !wasBroken(record, kind, old)) caused.add(what);
+      if (!caused.has(what) && !wasBroken(record, kind, old)) caused.add(what);
   }
 
   const describe = ({ what, stored, sample }: Pick<Finding, 'what' | 'stored' | 'sample'>) =>
     `${what} (${isPartial ? 'at least ' : ''}${stored} stored, such as ${sample})`;
-  const { findings, warnings } = check.result();
+  const { findings } = check.result();
   const problems = findings.filter((finding) => !finding.isAccepted);
   const added = problems.filter(({ what }) => caused.has(what) && !old?.accepted?.includes(what));
   const earlier = problems.filter((finding) => !added.includes(finding));
@@ -89,8 +102,6 @@ export async function checkActors(
     warn(
       `Some actors of ${kind.path} do not fit, as may have been the case before this release: ${earlier.map(describe).join('; ')}.`,
     );
-  if (warnings.length > 0)
-    warn(`Check the actors of ${kind.path}: ${warnings.map(describe).join('; ')}.`);
 
   // A finding that no longer occurs is forgotten, so that it is refused if it comes back.
   return problems.map(({ what }) => what);
@@ -112,6 +123,12 @@ export function refuse(
     level: 'warn',
     message: `${shortened(message)} It starts because MESH_ACCEPT is set.`,
   });
+}
+
+function isWrittenBy(machine: AnyStateMachine, version: string | undefined, text: string): boolean {
+  const { release, ...head } = parsed(text);
+  const hasFingerprint = release === releaseOf(machine) || matchesEarlierFormat(machine, release);
+  return head.machine === machine.id && head.version === version && hasFingerprint;
 }
 
 /** Whether the previous release could not read the record either, as far as its description shows. */
@@ -158,9 +175,8 @@ const hasState = ({ states }: OldChart['root'], path: string): boolean =>
 export async function* keyedActors(
   store: ClusterStore,
   supervisor: string,
-  onlySamples: boolean,
 ): AsyncGenerator<StoredActor> {
-  for await (const paths of pathsOf(store, supervisor, onlySamples)) {
+  for await (const paths of pathsOf(store, supervisor)) {
     const unknown = paths.map((path) => ({ path, rev: 0 }));
     for await (const { rows } of pagesOf(unknown, (some) => store.load(some)))
       for (const { path, record, heldCode, isIntact } of rows.values()) {
@@ -172,11 +188,7 @@ export async function* keyedActors(
 }
 
 /** Yields each actor once: first samples of each state, and then the rest. */
-async function* pathsOf(
-  store: ClusterStore,
-  supervisor: string,
-  onlySamples: boolean,
-): AsyncGenerator<string[]> {
+async function* pathsOf(store: ClusterStore, supervisor: string): AsyncGenerator<string[]> {
   const sampled = new Set<string>();
   const page = { untilMs: Number.MAX_SAFE_INTEGER, isHeld: undefined, after: '', limit: SAMPLES };
   for (const state of await store.states()) {
@@ -184,7 +196,6 @@ async function* pathsOf(
     for (const { path } of actors) sampled.add(path);
     yield actors.map(({ path }) => path);
   }
-  if (onlySamples) return;
 
   for (let after: string | undefined = ''; after !== undefined;) {
     const paths: readonly string[] = await store.paths(supervisor, after);

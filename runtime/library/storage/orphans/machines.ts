@@ -5,7 +5,7 @@ import type { Journal } from '../../../../supervisor/index.ts';
 import { releaseIdentity } from '../../../../supervisor/keyed/kind.ts';
 import { parsed } from '../../../../supervisor/keyed/records.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
-import { CHECK_MS, SAMPLES, isChecked as isCheckedWith } from '../keyed/admission.ts';
+import { CHECK_MS, isChecked as isCheckedWith } from '../keyed/admission.ts';
 import type { Candidate, StoredActor } from '../keyed/release-check.ts';
 import { describeRelease, isChanged } from '../keyed/release.ts';
 import type { Outline, SharedRelease } from './outline.ts';
@@ -69,20 +69,23 @@ export async function checkMachines(
     const path = places.formerPaths.toCurrent(ownerName);
     const identity = twin?.identity ?? releaseIdentity(spec);
     const candidate: Candidate = { path, template: { ...spec, resume }, ...identity };
-    const release = describeRelease(candidate, old, isChecked);
+    const release = describeRelease(candidate, isChecked);
     let accepted = old?.accepted ?? [];
-    const hasChanged = isChanged(old, release);
-    if (isChecked) {
+    // Without the previous release, nothing shows that the machine has changed.
+    const needsCheck = isChecked && old !== undefined && isChanged(old, release);
+    if (needsCheck) {
       const { checkActors } = await import('../keyed/release-check.ts');
-      const terms = { clock, logger, endMs, onlyWarns: !old || !hasChanged };
-      const findings = await checkActors(actorsAt(place, candidate), candidate, old, terms);
-      if (hasChanged) accepted = findings;
+      accepted = await checkActors(actorsAt(place, candidate), candidate, old, {
+        clock,
+        logger,
+        endMs,
+      });
     }
 
     const key = JSON.stringify([
       release.id,
       release.migrate,
-      release.shapes,
+      release.traits,
       release.finishing,
       release.events,
       release.childHandlers,
@@ -91,8 +94,6 @@ export async function checkMachines(
     const shared = releases.get(key) ?? { ...release, accepted, places: [] as string[] };
     releases.set(key, shared);
     shared.places.push(place);
-    // No fingerprint covers a schema, a guard or a nested field, so a check always reads some actors.
-    const needsCheck = isChecked && (hasChanged || shared.places.length < SAMPLES);
     last = { spec, identity, old, needsCheck, places: shared.places };
   }
   return [...releases.values()];

@@ -1,43 +1,20 @@
 /**
- * Finds the parts of an initial context that stored actors lack. An initial context does not describe
- * unions or dictionaries, so below the top level only the paths that a release has changed count.
+ * Compares a stored context with the initial contexts of two releases. An initial context does not
+ * describe unions or dictionaries, so only the paths that a release has changed count.
  */
 import type { AnyStateMachine } from 'xstate';
-import { familyOf } from '../../../../supervisor/durable/releases/chart.ts';
-import { initialFields, type Fields } from '../../../../supervisor/durable/releases/new-fields.ts';
+import { contextSchemaOf } from '../../../../supervisor/durable/releases/details.ts';
+import { isEqual } from '../../../../supervisor/durable/releases/equal-data.ts';
+import { neutralContext } from '../../../../supervisor/durable/releases/initial-context.ts';
+import type { Fields } from '../../../../supervisor/durable/releases/new-fields.ts';
 import { isPlainObject } from '../../../../supervisor/durable/verbatim.ts';
 
 /** The type of each dotted path in an initial context. */
-type Shape = Readonly<Record<string, string>>;
-/** By machine ID. */
-export type Shapes = Readonly<Record<string, Shape>>;
+export type Shape = Readonly<Record<string, string>>;
 
 const UNKNOWN = 'unknown';
+/** A shape is stored with each release. In a larger context, only the top-level fields are compared. */
 const PATHS_MAX = 500;
-
-/** An input that has every field and method, for a context that cannot be built from an empty one. */
-const ANY_INPUT: unknown = new Proxy(() => {}, {
-  apply: () => ANY_INPUT,
-  get: (_, key) => {
-    if (key === Symbol.toPrimitive) return () => '';
-    return key === Symbol.iterator ? () => [].values() : ANY_INPUT;
-  },
-});
-
-/** Returns undefined if the context cannot be built from this input alone. */
-export function initialContext(machine: AnyStateMachine, input: () => unknown): Fields | undefined {
-  const { context } = machine.config as { readonly context?: unknown };
-  try {
-    const scope = () => ({ input: input() ?? {}, spawn: () => {}, self: { id: '' } });
-    return { ...((typeof context === 'function' ? context(scope()) : context) as object) };
-  } catch {
-    return undefined;
-  }
-}
-
-/** An initial context without any actor's data, so its keys are the same for all actors. */
-export const neutralContext = (machine: AnyStateMachine): Fields | undefined =>
-  initialContext(machine, () => ({})) ?? initialContext(machine, () => ANY_INPUT);
 
 function typeOf(value: unknown): string {
   if (value === undefined || value === null || typeof value === 'function') return UNKNOWN;
@@ -46,51 +23,103 @@ function typeOf(value: unknown): string {
   return type ?? (typeof value === 'object' && !isPlainObject(value) ? UNKNOWN : typeof value);
 }
 
+/** A key with a dot is data, such as a host name. */
 function* pathsIn(fields: object, above = ''): Generator<readonly [string, string]> {
-  for (const [name, value] of Object.entries(fields)) yield [above + name, typeOf(value)];
-  for (const [name, value] of Object.entries(fields))
+  for (const [name, value] of Object.entries(fields)) {
+    if (name.includes('.')) continue;
+    yield [above + name, typeOf(value)];
     if (typeOf(value) === 'object') yield* pathsIn(value as object, `${above}${name}.`);
+  }
 }
 
-/** Without `mayCall`, this leaves out the machines whose context is a function. */
-export function shapesOf(machine: AnyStateMachine, mayCall = true): Shapes {
-  const shapes = familyOf(machine).flatMap((one) => {
-    if (!mayCall && typeof one.config.context === 'function') return [];
-    const initial = neutralContext(one);
-    const paths = initial ? [...pathsIn(initial).take(PATHS_MAX + 1)] : [];
-    return initial && paths.length <= PATHS_MAX ? [[one.id, Object.fromEntries(paths)]] : [];
-  });
-  return Object.fromEntries(shapes) as Shapes;
+const valueAt = (fields: object, path: string): unknown =>
+  path.split('.').reduce<unknown>((whole, key) => (Object(whole) as Fields)[key], fields);
+
+const parentOf = (path: string): string => path.slice(0, Math.max(0, path.lastIndexOf('.')));
+
+/** Includes the optional fields of a Zod or Valibot schema. */
+export function shapeOf(machine: AnyStateMachine): Shape | undefined {
+  const initial = neutralContext(machine);
+  if (!initial) return undefined;
+  const { shape, entries } = Object(contextSchemaOf(machine)) as Fields;
+  const declared = Object.keys(shape ?? entries ?? {}).map((name) => [name, UNKNOWN] as const);
+  const paths = [...declared, ...pathsIn(initial)];
+  if (paths.length <= PATHS_MAX) return Object.fromEntries(paths);
+
+  const fields = paths.filter(([path]) => !parentOf(path));
+  return Object.fromEntries(
+    fields.map(([name, type]) => [name, type === 'object' ? UNKNOWN : type]),
+  );
 }
 
-/** Whether the release has removed a field and added no path, so that it cannot have renamed the field. */
-export const isOnlyRemoved = (field: string, initial: Fields, old: Shape | undefined): boolean =>
-  old?.[field] !== undefined && pathsIn(initial).every(([path]) => Object.hasOwn(old, path));
+/** Stands in for a shape that is not known. Any stored field may then have been an initial one. */
+export const guessedShape = (stored: object): Shape =>
+  Object.fromEntries(Object.keys(stored).map((name) => [name, UNKNOWN]));
 
-/** Describes the top-level fields that a record lacks, because it was not fitted. */
-export const missingFields = (initialize: () => Fields | undefined, stored: object): string[] =>
-  initialFields(initialize, stored)
-    .filter(({ value, isNew }) => isNew && value !== undefined)
-    .map(({ name }) => `stored actors get the context field ${name} only with a higher version`);
+/** The paths that a release has changed. Below a path that one shape lacks, none is listed. */
+export interface ShapeChange {
+  readonly gone: readonly string[];
+  readonly added: readonly string[];
+  readonly retyped: readonly string[];
+}
 
-/** Describes the paths that `initial` has added or retyped since `old`, and in which `stored` differs. */
-export function* changedPaths(
-  initial: Fields,
-  stored: Fields,
-  old: Shape,
-  above = '',
-): Generator<string> {
-  for (const [name, wanted] of Object.entries(initial)) {
-    const path = above + name;
-    const [before, now, found] = [old[path], typeOf(wanted), typeOf(stored[name])];
-    const isRetyped = before !== now && before !== UNKNOWN && now !== UNKNOWN;
+export function shapeChange(old: Shape, now: Shape): ShapeChange {
+  const onlyIn = (one: Shape, other: Shape) =>
+    Object.keys(one).filter(
+      (path) => !(path in other) && (!parentOf(path) || other[parentOf(path)] === 'object'),
+    );
+  const retyped = Object.keys(now).filter(
+    (path) => path in old && old[path] !== now[path] && ![old[path], now[path]].includes(UNKNOWN),
+  );
+  return { gone: onlyIn(old, now), added: onlyIn(now, old), retyped };
+}
 
-    if (!Object.hasOwn(stored, name)) {
-      if (above && before === undefined && wanted !== undefined)
-        yield `stored actors get the context field ${path} only from a default in \`schemas.context\`, or from \`migrate\``;
-    } else if (isRetyped && found !== now && found !== UNKNOWN)
-      yield `the stored context field ${path} has the type ${found}, not ${now}`;
-    else if ([before, now, found].every((type) => type === 'object'))
-      yield* changedPaths(wanted as Fields, stored[name] as Fields, old, `${path}.`);
+export interface Contexts {
+  /** The result of `migrate`, or else the stored context. */
+  readonly migrated: object;
+  /** That context with initial values and the schema's defaults. */
+  readonly fitted: object;
+  /** The initial context for this actor's input, or else the neutral one. */
+  readonly initial: object;
+  /** The values of a generated context are only examples. */
+  readonly isStored: boolean;
+}
+
+/** Describes the stored values that stay under an old name, while a new name begins without them. */
+export function* renamedPaths({ gone, added }: ShapeChange, contexts: Contexts) {
+  const { migrated, fitted, isStored } = contexts;
+  const unfilled = added.filter((path) => valueAt(migrated, path) === undefined);
+  if (unfilled.length === 0) return;
+
+  for (const path of gone) {
+    const value = valueAt(fitted, path);
+    const isKept = isStored && added.some((other) => isEqual(valueAt(fitted, other), value));
+    if (value !== undefined && !isKept)
+      yield [
+        path,
+        `the context field ${path} is gone and ${unfilled.join(', ')} is new. Raise \`version\`, and move or delete the old field in \`migrate\``,
+      ] as const;
+  }
+}
+
+/** Describes the new paths that a context lacks, and the retyped ones that still have another type. */
+export function* changedPaths({ added, retyped }: ShapeChange, { fitted, initial }: Contexts) {
+  for (const path of added.filter(parentOf)) {
+    const parent = valueAt(fitted, parentOf(path));
+    const isMissing = typeOf(parent) === 'object' && valueAt(fitted, path) === undefined;
+    if (isMissing && valueAt(initial, path) !== undefined)
+      yield [
+        path,
+        `stored actors lack the new context field ${path}. Give it a default in \`schemas.context\`, or raise \`version\` and set it in \`migrate\``,
+      ] as const;
+  }
+
+  for (const path of retyped) {
+    const [found, wanted] = [typeOf(valueAt(fitted, path)), typeOf(valueAt(initial, path))];
+    if (found !== wanted && found !== UNKNOWN && wanted !== UNKNOWN)
+      yield [
+        path,
+        `the stored context field ${path} has the type ${found}, not ${wanted}. Raise \`version\`, and convert it in \`migrate\``,
+      ] as const;
   }
 }

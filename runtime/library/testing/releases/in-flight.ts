@@ -18,6 +18,7 @@ import {
   type Fitted,
   type SavedMachine,
 } from '../../../../supervisor/durable/releases/fit.ts';
+import type { Fields } from '../../../../supervisor/durable/releases/new-fields.ts';
 import { isPlainObject } from '../../../../supervisor/durable/verbatim.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 
@@ -26,10 +27,12 @@ type Handlers = Readonly<Record<string, readonly string[]>>;
 /** By the names of the actors that lead to a child machine, as in `dunning > reminder`. */
 export type ChildHandlers = Readonly<Record<string, Handlers>>;
 
-/** An active machine of a record, before and after it was fitted. */
+/** A machine of a record, before and after it was fitted. */
 export interface FittedMachine {
   readonly machine: AnyStateMachine;
   readonly before: SavedMachine;
+  /** Undefined if `migrate` has given it another ID. */
+  readonly migrated: SavedMachine | undefined;
   readonly after: SavedMachine;
   /** The old names of the actors that lead to it. */
   readonly actors: readonly string[];
@@ -57,19 +60,22 @@ const handlersOf = (machine: AnyStateMachine): Handlers =>
       .map(({ path, transitions }) => [path.join('.'), [...transitions.keys()]]),
   );
 
-export function childHandlersOf(top: AnyStateMachine): ChildHandlers {
-  const found = new Map<string, Handlers>();
-  const visit = (machine: AnyStateMachine, actors: string[], above: unknown[]): void => {
-    for (const name of actorNamesOf(machine)) {
-      const logic = logicOf(machine, name);
-      if (!isMachine(logic) || above.includes(logic)) continue;
-      found.set([...actors, name].join(' > '), handlersOf(logic));
-      visit(logic, [...actors, name], [...above, logic]);
-    }
-  };
-  visit(top, [], [top]);
-  return Object.fromEntries(found);
+/** Lists the machines below `top`, each with the names of the actors that lead to it. */
+export function childMachinesOf(
+  top: AnyStateMachine,
+  actors: readonly string[] = [],
+  above: readonly unknown[] = [top],
+): (readonly [string, AnyStateMachine])[] {
+  return actorNamesOf(top).flatMap((name) => {
+    const logic = logicOf(top, name);
+    if (!isMachine(logic) || above.includes(logic)) return [];
+    const names = [...actors, name];
+    return [[names.join(' > '), logic], ...childMachinesOf(logic, names, [...above, logic])];
+  });
 }
+
+export const childHandlersOf = (top: AnyStateMachine): ChildHandlers =>
+  Object.fromEntries(childMachinesOf(top).map(([name, logic]) => [name, handlersOf(logic)]));
 
 const activePathsOf = ({ value }: SavedMachine): string[] => [
   '',
@@ -116,12 +122,12 @@ export function* lostHandlers(one: FittedMachine, fitted: Fitted, old: Handlers 
     now ??= handlersOf(one.machine);
     const wasAwaited = handles(old, oldType, activePathsOf(one.before));
     if (!handles(now, type, wasAwaited ? activePathsOf(one.after) : undefined))
-      yield `stored actors still expect the event ${type}, but no longer handle it`;
+      yield `stored actors still expect the event ${type}, but no longer handle it. Keep its handler, or declare a child's new id in \`meta.renamed.ids\``;
   }
 }
 
 /** Describes the top-level fields that a new `input` gives, and that a running promise lacks. */
-export function* missingInputs(one: FittedMachine) {
+export function* missingInputs(one: FittedMachine, initialize: () => object | undefined) {
   const { children = {}, context = {} } = one.after;
   for (const [id, { src, snapshot }] of Object.entries(children)) {
     const logic = logicOf(one.machine, src);
@@ -131,14 +137,21 @@ export function* missingInputs(one: FittedMachine) {
     if (invocation?.src !== src) continue;
 
     const stored = Object((snapshot as { readonly input?: unknown }).input) as object;
-    for (const [field, value] of Object.entries(inputWithoutEvent(invocation.input, context)))
-      if (value !== undefined && !(field in stored))
-        yield `the running promise ${src} keeps its stored input, which lacks the field ${field}`;
+    const wanted = inputWithoutEvent(invocation.input, context);
+    const hasOldField = Object.keys(stored).some((field) => !(field in wanted));
+    for (const [field, value] of Object.entries(wanted)) {
+      if (value === undefined || field in stored) continue;
+      // A field that depends on the context may only have got its value after the promise began.
+      const isRequired =
+        inputWithoutEvent(invocation.input, initialize() ?? {})[field] !== undefined;
+      if (isRequired || hasOldField)
+        yield `the running promise ${src} keeps its stored input, which lacks the field ${field}. Raise \`version\`, and convert \`children['${id}'].snapshot.input\` in \`migrate\``;
+    }
   }
 }
 
 /** Returns no fields if the input needs the event that entered its state, which is not stored. */
-function inputWithoutEvent(expression: unknown, context: object): object {
+function inputWithoutEvent(expression: unknown, context: object): Fields {
   let isRead = false;
   const note = (): never => {
     isRead = true;

@@ -17,12 +17,14 @@ const record = z.looseObject({
   machine: z.string(),
   snapshot: z.looseObject({ status: z.string() }),
 });
+const shape = z.record(z.string(), z.string());
 const schema = z.object({
   name: z.string(),
   root: state,
   saved: z.array(record).optional(),
   finishing: z.array(z.string()).optional(),
-  shapes: z.record(z.string(), z.record(z.string(), z.string())).optional(),
+  traits: z.record(z.string(), z.looseObject({ shape: shape.optional() })).optional(),
+  shapes: z.record(z.string(), shape).optional(),
   childHandlers: z.record(z.string(), z.record(z.string(), z.array(z.string()))).optional(),
 });
 

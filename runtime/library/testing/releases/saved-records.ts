@@ -31,12 +31,13 @@ import { releaseOf } from '../../../../supervisor/durable/releases/release.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { chartOf, type Chart } from '../../charts/chart.ts';
 import { chartError } from '../../charts/errors.ts';
+import { detailsOf } from '../../../../supervisor/durable/releases/details.ts';
 import { checkModel, withChildMachines } from '../check-names.ts';
 import { exploreModel, stateKey, type ModelOptions } from '../model-paths.ts';
 import { bareEvents } from '../test-machine.ts';
-import { shapesOf, type Shapes } from './context-shape.ts';
 import { finishingStates, leafNodesOf } from './finishing.ts';
 import { childHandlersOf, type ChildHandlers } from './in-flight.ts';
+import { traitsOf, type Traits } from './misreadings.ts';
 import { checkOptions } from '../../../system/check-options.ts';
 
 type ReleaseModel = Partial<ModelOptions<AnyStateMachine>>;
@@ -47,8 +48,8 @@ export interface SavedRelease extends Chart {
   readonly saved: readonly object[];
   /** The leaf states from which the machine can reach a final state. */
   readonly finishing: readonly string[];
-  /** The type of each path in the initial context of each machine. */
-  readonly shapes?: Shapes;
+  /** The shape of each machine's initial context, its version, and checksums of its schema, guards and inputs. */
+  readonly traits?: Traits;
   /** The events that each state of each child machine handles. */
   readonly childHandlers?: ChildHandlers;
 }
@@ -101,7 +102,7 @@ export function savedRelease(
     ...chartOf(machine),
     saved,
     finishing: finishingStates(machine),
-    shapes: shapesOf(machine),
+    traits: traitsOf(machine),
     childHandlers: childHandlersOf(machine),
   };
 }
@@ -269,6 +270,7 @@ function recordOf(
     savedAtMs: 0,
     snapshot,
     release,
+    details: detailsOf(machine),
     waits,
     deadlines,
   };

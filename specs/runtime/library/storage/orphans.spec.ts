@@ -176,9 +176,9 @@ it('checkRelease covers finished actors and context fields, and can accept `stra
     isOk: false,
     findings: [{ type: 'held', sample: 'chat/a' }],
   });
-  expect(await check({ context: { friend: undefined } }, options)).toMatchObject({
-    isOk: true,
-    warnings: [{ stored: 1, sample: 'chat/a' }],
+  expect(await check({ context: { friend: null, text: '' } }, options)).toMatchObject({
+    isOk: false,
+    findings: [{ type: 'misread', sample: 'chat/a' }],
   });
   expect(await check({ states: { open: {} } }, { accept: ['stranded'] })).toMatchObject({
     isOk: true,

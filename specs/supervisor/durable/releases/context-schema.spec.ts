@@ -3,7 +3,11 @@ import { describe, expect, it } from 'vitest';
 import { assign, fromPromise, setup } from 'xstate';
 import { z } from 'zod';
 import { Check } from '../../../../runtime/library/testing/releases/check-release.ts';
-import { checkRelease, savedRelease } from '../../../../runtime/library/testing/index.ts';
+import {
+  checkRelease,
+  savedRelease,
+  startTestTree,
+} from '../../../../runtime/library/testing/index.ts';
 import { conformed } from '../../../../supervisor/durable/releases/context-schema.ts';
 import { ACTOR, log, machineOf, releases, wrapped } from '../../../support/durable/family.ts';
 import { never } from '../../../support/supervised.ts';
@@ -103,13 +107,32 @@ describe('conformed', () => {
     );
   });
 
-  it('skips an asynchronous schema', () => {
-    expect(
-      check(
-        z.object({}).refine(async () => false),
-        {},
-      ).type,
-    ).toBe('unchecked');
+  it.each([
+    ['is asynchronous', async () => true],
+    ['throws', ({ items }) => items.length > 0],
+  ])('fails if a check %s', (_, refinement) => {
+    expect(check(z.object({}).refine(refinement), {}).type).toBe('invalid');
+  });
+});
+
+describe('a stored machine with an asynchronous schema', () => {
+  const start = (context) => {
+    const logic = setup({ schemas: { context } }).createMachine({ context: { items: [] } });
+    return startTestTree({ id: 'app', children: [{ id: 'a', logic, resume: 'snapshot' }] });
+  };
+  const standard = (validate) => ({ '~standard': { version: 1, vendor: 'yup', validate } });
+
+  it.each([
+    ['for every value', standard(async (value) => ({ value }))],
+    ['in an item', z.object({ items: z.array(item.refine(async () => true)) })],
+    ['in a wrapped check', z.object({}).superRefine(async () => {})],
+  ])('is refused at the start if it is so %s', async (_, schema) => {
+    await expect(start(schema)).rejects.toMatchObject({ code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID' });
+  });
+
+  it('is told from one whose check throws for some values', async () => {
+    await using tree = await start(z.any().refine(({ items }) => items[0].price > 0));
+    expect(tree.snapshotOf('app/a').status).toBe('active');
   });
 });
 
@@ -137,17 +160,14 @@ describe.each(
     expect(app.warnings).toEqual([]);
   });
 
-  it('keeps running with a warning if only the schema has changed', async () => {
-    await using app = await upgradedTo(cartOf(withRequired));
-    await app.send(ACTOR, 't.add');
-    expect((await app.tree.read(path)).context.items).toHaveLength(2);
-    expect(app.warnings).toEqual([expect.stringContaining('items.*.discount')]);
-  });
-
-  it('is suspended if the schema of a changed machine fails', async () => {
-    await using app = await upgradedTo(
+  it.each([
+    [
+      'the schema of a changed machine fails',
       cartOf(withRequired, { initial: 'open', states: { open: {} } }),
-    );
+    ],
+    ['only the schema has changed, and fails', cartOf(withRequired)],
+  ])('is suspended if %s', async (_, logic) => {
+    await using app = await upgradedTo(logic);
     await app.send(ACTOR, 'wake');
     const [report] = app.tree.reports.filter(({ type }) => type === 'set_aside');
     expect(JSON.stringify(report)).toContain('items.*.discount');
@@ -162,11 +182,7 @@ describe('the release check', () => {
     await app.send(ACTOR, ...types);
     const check = new Check(savedRelease(before), after, {});
     check.record(ACTOR, app.journal.load(ACTOR).record);
-    const { findings, warnings } = check.result();
-    return {
-      findings: findings.map(({ what }) => what),
-      warnings: warnings.map(({ what }) => what),
-    };
+    return check.result().findings.map(({ what }) => what);
   }
   const withContext = (context, on = {}) => machineOf({ context, on });
   const regions = (...names) =>
@@ -174,8 +190,6 @@ describe('the release check', () => {
       type: 'parallel',
       states: Object.fromEntries(names.map((name) => [name, { entry: log() }])),
     });
-  const skipping = (guard) =>
-    machineOf({ initial: 'a', states: { a: { always: { guard, target: 'b' } }, b: {} } });
 
   const calling = (src) =>
     setup({ actors: { charge: never } }).createMachine({
@@ -184,14 +198,14 @@ describe('the release check', () => {
     });
 
   it('names an inline actor as `meta.renamed` expects it', async () => {
-    const { findings } = await checked(calling(never), calling('charge'), 't.add');
+    const findings = await checked(calling(never), calling('charge'), 't.add');
     expect(findings).toEqual([expect.stringContaining('call (xstate.invoke.0.machine) is gone')]);
   });
 
   it.each([
     ['deep', 'shallow'],
     ['shallow', 'deep'],
-  ])('warns if a %s history that an actor has stored becomes %s', async (before, after) => {
+  ])('refuses if a %s history that an actor has stored becomes %s', async (before, after) => {
     const form = { initial: 'name', states: { name: { always: 'address' }, address: {} } };
     const pausing = (history) =>
       machineOf({
@@ -205,34 +219,24 @@ describe('the release check', () => {
           paused: { on: { resume: 'open.back' } },
         },
       });
-    expect((await checked(pausing(before), pausing(before), 't.add')).warnings).toEqual([]);
-    expect((await checked(pausing(before), pausing(after), 't.add')).warnings).toEqual([
+    expect(await checked(pausing(before), pausing(before), 't.add')).toEqual([]);
+    expect(await checked(pausing(before), pausing(after), 't.add')).toEqual([
       expect.stringContaining(`history machine.open.back is ${after}`),
     ]);
   });
 
   it('refuses a higher version whose schema fails', async () => {
-    const { findings } = await checked(
-      cartOf(item),
-      cartOf(withRequired, { version: '2' }),
-      't.add',
-    );
+    const findings = await checked(cartOf(item), cartOf(withRequired, { version: '2' }), 't.add');
     expect(findings).toEqual([expect.stringContaining('items.*.discount')]);
   });
 
   it.each([
-    [
-      'a failed schema of an unchanged machine',
-      cartOf(item),
-      cartOf(withRequired),
-      /items\.\*\.discount/,
-    ],
-    ['a new field', withContext({}), withContext({ total: 0 }), /total gets its initial value/],
+    ['a change of only the schema', cartOf(item), cartOf(withRequired), /items\.\*\.discount/],
     [
       'a new nested field',
       withContext({ a: { b: 1 } }),
       withContext({ a: { b: 1, c: 2 } }),
-      /field a\.c only/,
+      /lack the new context field a\.c/,
     ],
     [
       'another type',
@@ -244,7 +248,7 @@ describe('the release check', () => {
       'a nested field beside one that needs the input',
       withContext(({ input }) => ({ a: { id: input?.id.trim() } })),
       withContext(({ input }) => ({ a: { id: input?.id?.trim(), c: 2 } })),
-      /field a\.c only/,
+      /lack the new context field a\.c/,
     ],
     [
       '`entry` actions that do not run',
@@ -252,34 +256,30 @@ describe('the release check', () => {
       regions('a', 'b'),
       /machine\.b, whose `entry`/,
     ],
-    ['an enabled `always`', skipping(() => false), skipping(() => true), /`always` of machine\.a/],
-  ])('only warns of %s', async (_, before, after, pattern) => {
-    expect(await checked(before, after, 't.add')).toEqual({
-      findings: [],
-      warnings: [expect.stringMatching(pattern)],
-    });
+  ])('finds %s', async (_, before, after, pattern) => {
+    expect(await checked(before, after, 't.add')).toEqual([expect.stringMatching(pattern)]);
   });
 
-  it('warns of a field that is gone, with a schema only if another one is new', async () => {
+  it('finds a field that is gone only if another one is new', async () => {
     const cart = (fields) => cartOf(item, { context: { items: [], ...fields } });
-    const gone = expect.stringContaining('field note is not in');
+    const gone = expect.stringContaining('field note is gone');
     const before = cart({ note: '' });
-    expect((await checked(before, cart({}))).warnings).toEqual([]);
-    expect((await checked(before, cart({ remark: '' }))).warnings).toContainEqual(gone);
-    expect((await checked(withContext({ note: '' }), withContext({}))).warnings).toEqual([gone]);
+    expect(await checked(before, cart({}))).toEqual([]);
+    expect(await checked(before, cart({ remark: 'none' }))).toContainEqual(gone);
+    expect(await checked(withContext({ note: '' }), withContext({}))).toEqual([]);
   });
 
-  it('warns of an optional field only if the schema has lost it', async () => {
+  it('finds an optional field only if the schema has lost it', async () => {
     const withOptional = (name) =>
       setup({ schemas: { context: z.object({ [name]: z.number().optional() }) } }).createMachine({
         context: {},
         on: { 't.add': { actions: assign({ [name]: 7 }) } },
       });
-    const warningsFor = async (name) =>
-      (await checked(withOptional('coupon'), withOptional(name), 't.add')).warnings;
+    const findingsFor = async (name) =>
+      await checked(withOptional('coupon'), withOptional(name), 't.add');
 
-    expect(await warningsFor('coupon')).toEqual([]);
-    expect(await warningsFor('voucher')).toEqual([expect.stringContaining('field coupon')]);
+    expect(await findingsFor('coupon')).toEqual([]);
+    expect(await findingsFor('voucher')).toEqual([expect.stringContaining('field coupon')]);
   });
 
   it('does not take a key from the input for a new field', async () => {
@@ -289,17 +289,14 @@ describe('the release check', () => {
     await app.start(logic);
     await app.send(ACTOR, 'create');
     check.record(ACTOR, app.journal.load(ACTOR).record);
-    expect(check.result().warnings).toEqual([]);
+    expect(check.result().findings).toEqual([]);
   });
 
   it('is silent about what the actor itself has changed', async () => {
     const change = { 't.do': { actions: assign({ todo: { b: true }, payment: 'cash' }) } };
     const context = { todo: { a: true, b: true }, payment: { card: '' } };
     const after = machineOf({ version: '2', context, on: change });
-    expect(await checked(withContext(context, change), after, 't.do')).toEqual({
-      findings: [],
-      warnings: [],
-    });
+    expect(await checked(withContext(context, change), after, 't.do')).toEqual([]);
   });
 
   it('refuses generated records only if the old schema has accepted them', async () => {
@@ -313,8 +310,11 @@ describe('the release check', () => {
     expect((await checkRelease(savedRelease(cartOf(item), { model }), next)).isOk).toBe(false);
     expect((await checkRelease(savedRelease(unrealistic), next)).isOk).toBe(true);
 
-    const warningsFor = async (saved) => (await checkRelease(saved, cartOf(withRequired))).warnings;
-    expect(await warningsFor(savedRelease(cartOf(item), { model }))).toMatchObject([{ stored: 0 }]);
+    const { findings } = await checkRelease(
+      savedRelease(cartOf(item), { model }),
+      cartOf(withRequired),
+    );
+    expect(findings).toMatchObject([{ type: 'held', stored: 0 }]);
   });
 });
 

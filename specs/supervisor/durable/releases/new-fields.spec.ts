@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { assign, sendTo, spawnChild } from 'xstate';
 import { startTestTree } from '../../../../runtime/library/testing/index.ts';
-import { Check } from '../../../../runtime/library/testing/releases/check-release.ts';
 import { ACTOR, log, machineOf, releases, wrapped } from '../../../support/durable/family.ts';
 
 const given = { job: 'cat', size: 1080, profile: { codec: 'av1' }, parts: [1, 2] };
@@ -157,9 +156,10 @@ describe("a child machine's input", () => {
   });
 
   it.each([
-    [({ input }) => ({ retries: 0, area: input.size ** 2 }), { retries: 0 }],
-    [({ input }) => ({ codec: input.profile.codec }), {}],
-  ])('may be missing from a record, which resumes with a warning: %#', async (context, added) => {
+    [({ input }) => ({ retries: 0, area: input.size ** 2 }), { retries: 0 }, ['area']],
+    [({ input }) => ({ retries: 0, size: input.size }), { retries: 0 }, ['size']],
+    [({ input }) => ({ codec: input.profile.codec }), {}, []],
+  ])('may be missing from a record, which still resumes: %#', async (context, added, guessed) => {
     await using app = withWarnings('durable');
     await app.start(parentOf(given, {}));
     await app.stop();
@@ -169,22 +169,8 @@ describe("a child machine's input", () => {
 
     await app.start(parentOf(given, context));
     expect(await contextIn(app)).toEqual(added);
-    expect(app.warnings).toEqual([expect.stringContaining('input')]);
+    expect(app.warnings).toEqual(guessed.map((name) => expect.stringContaining(`(${name})`)));
   });
-});
-
-it('warns in a release check of a new field that only a helper shows', async () => {
-  const logicOf = (defaults) => machineOf({ context: () => ({ ...defaults }) });
-  await using app = releases('durable');
-  await app.start(logicOf({ amps: 16 }));
-
-  const warningsFor = (options) => {
-    const check = new Check({}, logicOf({ amps: 16, faults: 0 }), options);
-    check.record(ACTOR, app.journal.load(ACTOR).record, () => undefined);
-    return check.result().warnings;
-  };
-  expect(warningsFor({})).toMatchObject([{ what: expect.stringContaining('faults') }]);
-  expect(warningsFor({ version: '2', migrate: (snapshot) => snapshot })).toEqual([]);
 });
 
 describe.each([0, 1])('a machine with %i parents', (depth) => {
@@ -204,6 +190,15 @@ describe.each([0, 1])('a machine with %i parents', (depth) => {
   it('gets a new field that is computed from the default of an optional input', async () => {
     const context = await contextAfter({}, ({ input }) => ({ ms: (input?.seconds ?? 3) * 1_000 }));
     expect(context).toEqual({ ms: 3_000 });
+  });
+
+  it('gets a new field that only a constant shows', async () => {
+    const contextWith = (defaults) => () => ({ ...defaults });
+    const context = await contextAfter(
+      contextWith({ amps: 16 }),
+      contextWith({ amps: 8, faults: 0 }),
+    );
+    expect(context).toEqual({ amps: 16, faults: 0 });
   });
 
   it('does not take a generated name for a new field', async () => {
@@ -226,17 +221,6 @@ describe.each([0, 1])('a machine with %i parents', (depth) => {
     const warnings = [expect.stringContaining('list, pool')];
     expect(await contextAfter({}, current, warnings)).toEqual({ pool: { size: 1 } });
   });
-});
-
-it("warns that a child machine's version does not run `migrate`", async () => {
-  const messages = [];
-  const logic = wrapped(machineOf({ id: 'meter', version: '2' }), ['invoke']);
-  const resume = { from: 'snapshot', version: '1', migrate: (snapshot) => snapshot };
-  await using _ = await startTestTree(
-    { id: 'app', children: [{ id: 'a', logic, resume }] },
-    { logger: ({ level, message }) => level === 'warn' && messages.push(message) },
-  );
-  expect(messages).toEqual([expect.stringContaining('meter')]);
 });
 
 it('calls a context function only with the real input at a start', async () => {

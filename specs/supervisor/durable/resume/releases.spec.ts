@@ -263,7 +263,8 @@ describe('a stored actor whose timers or children change', () => {
 
   it('skips migration if its machine has not changed', async () => {
     let computed = 0;
-    const context = () => ({ computed: ++computed });
+    // Only a made-up actor has no id.
+    const context = ({ self }) => ({ computed: self.id && ++computed });
     await using _ = await upgraded(order({}, context), order({}, context));
     expect(computed).toBe(1);
   });

@@ -36,23 +36,23 @@ const specOf = (kind: string, logic) =>
     ? keyed({ id: 'trips', logic })
     : { id: 'trips', children: [{ id: '1', logic, resume: 'snapshot' }] };
 
-/** Returns the warnings of `checkRelease` and of the automatic check. */
-async function warningsOf(kind: string, old, next) {
+/** Returns the findings of `checkRelease` and of the automatic check. */
+async function findingsOf(kind: string, old, next) {
   using folder = scratch();
   const journal = folder.file('journal');
-  const logged = [];
-  const logger = ({ level, message }) => void (level === 'warn' && logged.push(message));
-  const start = (logic) => startTree(specOf(kind, logic), { journal, checkRelease: true, logger });
+  const start = (logic) => startTree(specOf(kind, logic), { journal, logger: false });
 
   const tree = await start(old);
   await tree.sendDurably('trips/1', { type: 'hello' }, { until: 'applied' });
   await tree.stop();
 
   const chart = readChart('old.json', JSON.stringify(savedRelease(old)));
-  const { isOk, warnings } = await checkRelease(chart, next, { journal });
-  expect(isOk).toBe(true);
-  await (await start(next)).stop();
-  return { checked: warnings.map(({ what }) => what), logged };
+  const { findings } = await checkRelease(chart, next, { journal });
+  const refused = await start(next).then(
+    (started) => started.stop().then(() => []),
+    ({ details }) => details.problems,
+  );
+  return { checked: findings.map(({ what }) => what), refused };
 }
 
 describe.each([
@@ -88,11 +88,11 @@ describe.each([
       trip(call(({ context }) => ({ amount: context.cents }))),
       'amount',
     ],
-  ])('warns of %s', async (_, old, next, name) => {
-    const warning = [expect.stringContaining(name)];
-    expect(await warningsOf(kind, wrap(old), wrap(next))).toEqual({
-      checked: warning,
-      logged: warning,
+  ])('refuses %s', async (_, old, next, name) => {
+    const found = [expect.stringContaining(name)];
+    expect(await findingsOf(kind, wrap(old), wrap(next))).toEqual({
+      checked: found,
+      refused: found,
     });
   });
 
@@ -113,7 +113,7 @@ describe.each([
     ],
     ['another value in an input', trip(cents), trip(call({ cents: 1, note: undefined }))],
     ['an input that depends on the event', trip(call({ card: 1 })), trip(byEvent)],
-  ])('does not warn of %s', async (_, old, next) => {
-    expect(await warningsOf(kind, wrap(old), wrap(next))).toEqual({ checked: [], logged: [] });
+  ])('admits %s', async (_, old, next) => {
+    expect(await findingsOf(kind, wrap(old), wrap(next))).toEqual({ checked: [], refused: [] });
   });
 });

@@ -21,6 +21,7 @@ describe('assertStorable', () => {
 
   it('accepts refs, and values that only lack their input', async () => {
     const next = game(({ self, input }) => ({
+      score: 0,
       refs: new Set([self, input.lobby]),
       limit: input.limit * 2,
       names: [input.name],
