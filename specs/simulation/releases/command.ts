@@ -62,7 +62,7 @@ class Summary {
     const [failed, harmless, alarms] = ['failed', 'harmless', 'falseAlarm'].map((name) =>
       this.#totals.count(name),
     );
-    print(`${alarms} of ${harmless} harmless releases are refused or warned of wrongly.`);
+    print(`${alarms} of ${harmless} harmless releases are refused.`);
     print(`${failed} of ${runs} seeds break a rule.`);
   }
 }

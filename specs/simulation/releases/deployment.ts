@@ -67,7 +67,7 @@ export abstract class Deployment implements Host {
     return this.#loaded.get(release);
   }
 
-  async start(release: Release, checkRelease = false): Promise<void> {
+  async start(release: Release): Promise<void> {
     const logger = ({ level, message, hint, error }) => {
       if (level === 'warn' || level === 'error')
         this.log.push([message, hint, error?.hint].filter(Boolean).join(' '));
@@ -75,18 +75,19 @@ export abstract class Deployment implements Host {
 
     this.release = release;
     this.spec = this.specOf(this.load(release));
-    this.tree = await this.storage.start(this.spec, { logger, checkRelease });
+    this.tree = await this.storage.start(this.spec, { logger });
     await this.settle();
   }
 
-  /** Starts with the release check, and without it after a refusal. Returns the refusal. */
-  async startChecked(release: Release): Promise<string | undefined> {
+  /** After a refusal, sets `MESH_ACCEPT` for one start. Returns the refusal. */
+  async startDespiteRefusal(release: Release): Promise<string | undefined> {
     try {
-      await this.start(release, true);
+      await this.start(release);
       return undefined;
     } catch (error) {
       if (error.code !== 'MESH_ERR_CLUSTER_RELEASE_REFUSED') throw error;
-      await this.start(release);
+      process.env.MESH_ACCEPT = 'misfits';
+      await this.start(release).finally(() => delete process.env.MESH_ACCEPT);
       return error.message;
     }
   }

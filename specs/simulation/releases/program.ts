@@ -49,7 +49,7 @@ export class Verdict {
   readonly reached = new Set<string>();
   /** No actor can tell that it has lived through the release. */
   isHarmless = false;
-  /** Why a harmless release was refused or warned of. */
+  /** Why a harmless release was refused. */
   falseAlarm: string | undefined;
 
   add(rule: Violation['rule'], symptom: string, key: string, detail: string): void {

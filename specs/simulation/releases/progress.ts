@@ -44,12 +44,12 @@ export async function checkFix(program: Program, mode: ModeName): Promise<Verdic
   await world.playRound(deployment);
   await deployment.stop();
 
-  await deployment.start(faulty);
+  await deployment.startDespiteRefusal(faulty);
   await world.playUntilRound(deployment, ROUNDS);
   await deployment.stop();
   if (log.length > 0) verdict.reached.add('a bug that strikes');
 
-  const refusal = await deployment.startChecked(correct);
+  const refusal = await deployment.startDespiteRefusal(correct);
   if (refusal) verdict.add('PROGRESS', 'the fix is refused', 'all', refusal);
   await followHints(deployment, verdict, faulty.text.includes('isWrong'));
 

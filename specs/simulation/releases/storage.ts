@@ -18,7 +18,6 @@ import type { World } from './world.ts';
 
 interface StartOptions {
   readonly logger: Logger;
-  readonly checkRelease: boolean;
 }
 
 export interface Storage extends AsyncDisposable {

@@ -1,5 +1,5 @@
 /**
- * UPGRADE: a stored actor behaves as a fresh actor with the same history, or the check has said what differs.
+ * UPGRADE: a stored actor behaves as a fresh actor with the same history, or the release is refused.
  * ROLLBACK: old code reads the truth or an error, and deploying the new release again loses nothing.
  */
 import { isDeepStrictEqual as isEqual } from 'node:util';
@@ -9,7 +9,7 @@ import { MODES, type Deployment, type ModeName } from './deployment.ts';
 import { playRest, runFresh } from './fresh-run.ts';
 import { stuckActors, uidIn, type Views } from './observation.ts';
 import { ROUNDS_BEFORE, Verdict, type Program } from './program.ts';
-import { alarmIn, announces, deploy, mentions, stopsRelease, type Report } from './report.ts';
+import { deploy, explains, stopsRelease, type Report } from './report.ts';
 
 interface StoredRun extends Run {
   readonly reports: readonly Report[];
@@ -30,18 +30,16 @@ async function deployAll(deployment: Deployment, { releases, wakes }: Program) {
   const effectsBefore = effects.length;
   const reports: Report[] = [];
   let movedBetween = new Set<string>();
-  let hasMigrateFailed = false;
-  let begins: string[] = [];
+  let faulty: Report | undefined;
   let [old] = releases;
 
   for (const next of releases.slice(1)) {
     const report = await deploy(deployment, old, next);
-    if (next.isFaulty) {
-      hasMigrateFailed = stopsRelease(report);
-      // The actors that `migrate` has converted begin their new waits now, and the report says so.
-      begins = report.findings.filter((type) => type === 'begins');
-    } else {
-      reports.push({ ...report, findings: [...report.findings, ...begins] });
+    if (next.isFaulty) faulty = report;
+    else {
+      // `MESH_ACCEPT` has also accepted what the fix leaves as it is, and converted actors have begun their new waits.
+      const refusal = report.refusal ?? (report.isUnfit ? faulty?.refusal : undefined);
+      reports.push({ ...report, refusal, beginsWait: report.beginsWait || faulty?.beginsWait });
       old = next;
     }
     if (next === releases.at(-1)) break;
@@ -49,17 +47,17 @@ async function deployAll(deployment: Deployment, { releases, wakes }: Program) {
     if (wakes) await deployment.wake(keys.filter((_, at) => at % 2 === 0));
     movedBetween = new Set(effects.slice(effectsBefore).map(({ key }) => key));
   }
-  return { reports, movedBetween, hasMigrateFailed };
+  return { reports, movedBetween, hasMigrateFailed: faulty?.refusal !== undefined };
 }
 
 async function rollBackAndForward(deployment: Deployment, { releases }: Program): Promise<Views> {
   await deployment.stop();
-  await deployment.start(releases[0]);
+  await deployment.startDespiteRefusal(releases[0]);
   const views = await deployment.observe();
 
   await deployment.wake();
   await deployment.stop();
-  await deployment.start(releases.at(-1));
+  await deployment.startDespiteRefusal(releases.at(-1));
   return views;
 }
 
@@ -132,8 +130,9 @@ class Judge {
     const difference = firstDifference(key, this.#stored, this.#fresh);
     if (!difference) return true;
 
-    if (reports.some((report) => announces(report, difference)))
-      verdict.reached.add('an announced difference');
+    if (reports.some(stopsRelease)) verdict.reached.add('a difference after a refusal');
+    else if (reports.some((report) => explains(report, difference)))
+      verdict.reached.add('a wait that begins with the release');
     else verdict.add('UPGRADE', `a silent difference: ${difference.kind}`, key, difference.detail);
     return false;
   }
@@ -172,7 +171,7 @@ class Judge {
   #checkAlways(key: string): void {
     const { reports, untouched } = this.#stored;
     const [state] = untouched[key].restless;
-    if (state && !reports.some((report) => stopsRelease(report) || mentions(report, 'always')))
+    if (state && !reports.some(stopsRelease))
       this.verdict.add('UPGRADE', 'an enabled always is not taken', key, `it rests in ${state}`);
   }
 
@@ -190,7 +189,7 @@ class Judge {
       );
   }
 
-  /** A call may keep the values of its input, but a field that it lacks needs a report. */
+  /** A call may keep the values of its input, but a field that it lacks needs a refusal. */
   #checkInputs(key: string): void {
     const { reports, untouched } = this.#stored;
     if (reports.some(stopsRelease)) return;
@@ -201,7 +200,7 @@ class Judge {
       // No check has the event from which such an input is computed.
       if (!kept || 'cause' in inputIn(call)) continue;
       for (const field of Object.keys(inputIn(call)))
-        if (!(field in inputIn(kept)) && !reports.some((report) => mentions(report, field)))
+        if (!(field in inputIn(kept)))
           this.verdict.add(
             'UPGRADE',
             'an input silently lacks a field',
@@ -257,10 +256,8 @@ async function judgeUpgrade(program: Program, mode: ModeName) {
   const isRefused = reports.some(({ refusal }) => refusal);
   if (stored.hasMigrateFailed) verdict.reached.add('a migrate that fails');
   if (isRefused) verdict.reached.add('a refused release');
-  if (reports.some(({ repeatsWarnings }) => repeatsWarnings))
-    verdict.reached.add('a warning that an unchanged machine also gets');
 
   verdict.isHarmless = others.length === 0;
-  if (verdict.isHarmless) verdict.falseAlarm = reports.map(alarmIn).find(Boolean);
+  if (verdict.isHarmless) verdict.falseAlarm = reports.find(stopsRelease)?.refusal;
   return { judge, isRefused };
 }

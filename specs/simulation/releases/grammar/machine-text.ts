@@ -112,6 +112,8 @@ function entryOf({ uid, bug, hasEntry, deadline }: Step, machine: Workflow): unk
     ...machine.fields
       .filter(({ setBy }) => setBy === uid)
       .map(({ name }) => `assign({ ${name}: ({ context }) => ${amountIn(machine)} + 1 })`),
+    // As with any new `entry` action, an actor that has entered the state without it has another past.
+    machine.fields.some(({ setBy }) => setBy === uid) && effect(`computed in ${uid}`),
     bug === 'entryAssign' && THROWING_ASSIGN,
     bug === 'entryAction' && `({ context }) => ${THROWS}`,
   ];
