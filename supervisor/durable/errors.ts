@@ -8,10 +8,10 @@ export const JOURNAL_ERRORS = {
     hint: 'Keep plain data in the context: JSON, and Date, Map, Set, bigint and Error.',
     explain:
       'A child with `resume: snapshot` holds a value that cannot be serialized: a function, a symbol, ' +
-      'a class instance, a cycle, an actor that is not its own child, or a child spawned from inline ' +
-      'logic (name that logic in `setup({ actors })`). `details.at` gives the location. The initial ' +
-      'snapshot is checked at the start, and later snapshots on every write. The child crashes and ' +
-      'resumes from the last snapshot that was written. Nothing is dropped silently.',
+      'a class instance, a getter, a symbol key, a cycle, an actor that is not its own child, a listener ' +
+      'on a child, or a child spawned from inline logic (name that logic in `setup({ actors })`). The ' +
+      'same applies to its output and to its messages for stored actors. `details.at` gives the ' +
+      'location. The step fails, and the child keeps its last stored state. Nothing is dropped silently.',
   },
   MESH_ERR_JOURNAL_SNAPSHOT_TOO_LARGE: {
     hint: 'Store large data elsewhere, and keep only a reference to it in the context.',

@@ -9,6 +9,7 @@ import { journalError } from './errors.ts';
 import type { Journal } from './journal.ts';
 import { describeGaps } from './parts.ts';
 import { fromPlainJson, storedJsonOf } from './plain-json.ts';
+import type { Place } from './shared-objects.ts';
 
 /** The format that this program writes. */
 export const RECORD_FORMAT = 1;
@@ -51,6 +52,14 @@ export interface DurableRecord {
   readonly mail?: readonly SavedEvent[] | undefined;
   /** The highest number in an ID that was generated for a child machine. */
   readonly spawned?: number | undefined;
+  /** The highest number in the session ID of any descendant so far. */
+  readonly lastSession?: number | undefined;
+  /** The number in each descendant's session ID, by its location in the record. */
+  readonly sessions?: Readonly<Record<string, number>> | undefined;
+  /** The IDs of a machine's active states in the order of their entry, if that matters, by its location. */
+  readonly stateOrders?: Readonly<Record<string, readonly string[]>> | undefined;
+  /** For each object that the actor holds in several places, those places. */
+  readonly shared?: readonly Place[][] | undefined;
   /** The number of consecutive crashes right after resuming from this record. */
   readonly failures?: number | undefined;
   /** The snapshot that an operator has replaced, without its context. `waits` still belongs to it. */

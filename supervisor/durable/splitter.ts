@@ -13,7 +13,7 @@ import {
   type Split,
 } from './parts.ts';
 import { MARK_PREFIX } from './placeholders.ts';
-import { fromPlainJson, plainJsonOf } from './plain-json.ts';
+import { fromPlainJson, toPlainJson } from './plain-json.ts';
 import { RECORD_KEYS_MAX, Verbatim, isPlainObject, isReservedKey } from './verbatim.ts';
 
 /** Consecutive items become a part at about this size. Smaller values stay in the head. */
@@ -278,15 +278,15 @@ export class Splitter {
     });
   }
 
-  /** Returns undefined if an item cannot be serialized. The head then reports it. */
-  #create(container: Container, from: number, to: number, isOpen: boolean): KnownPart | undefined {
+  /** Throws if an item cannot be serialized. */
+  #create(container: Container, from: number, to: number, isOpen: boolean): KnownPart {
     const { type } = container;
     const keys = container.keys?.slice(from, to);
     const values = container.values.slice(from, to);
     const entries = keys?.map((key, at) => [key, values[at]]);
     const context = type === 'fields' ? Object.fromEntries(entries ?? []) : (entries ?? values);
-    const text = plainJsonOf({ context })?.slice('{"context":['.length, -']}'.length);
-    return text === undefined ? undefined : this.#partOf(text, type, { keys, values }, isOpen);
+    const text = toPlainJson('', { context }).slice('{"context":['.length, -']}'.length);
+    return this.#partOf(text, type, { keys, values }, isOpen);
   }
 
   #partOf(text: string, type: RunType, { keys, values }: Contents, isOpen: boolean): KnownPart {

@@ -1,4 +1,4 @@
-/** Warns about values that storage changes, and about calls that do less than they seem to. */
+/** Warns about errors that storage changes, and about secrets that it keeps. */
 import type { Cell } from '../delivery/cell.ts';
 import type { Logger } from '../ports.ts';
 import { snapshotOf } from '../xstate/internals.ts';
@@ -13,10 +13,6 @@ const SUBJECTS_MAX = 100;
 const PARTS_MAX = 12;
 
 export class StorageWarnings {
-  /** Set in a test tree, to warn also of the losses that are harmless in most programs. */
-  isStrict = false;
-  /** Set in a test tree, and called whenever an actor's state has been serialized. */
-  onStored: ((machine: string, cell: Cell) => void) | undefined;
   readonly #logger: Logger | undefined;
   readonly #subjects = new Set<string>();
   readonly #checkedMachines = new WeakSet<object>();
@@ -49,20 +45,7 @@ export class StorageWarnings {
 
   /** The policy for the messages that the actor at `path` sends. */
   messagePolicyFor(path: string): LossPolicy {
-    return { ...this.eventPolicyFor(path), ignoresClasses: true };
-  }
-
-  /** The policy for the messages that are stored for the actor at `path`. */
-  eventPolicyFor(path: string, classes?: LossPolicy['classes']): LossPolicy {
-    const policy = this.policyFor(path, classes);
-    if (!this.isStrict) return policy;
-
-    const onOmitted = (key: string): void =>
-      this.once(
-        'omitted',
-        `A stored message of ${path} omits the property ${JSON.stringify(key)}, because it is \`undefined\`. To clear a field with a message, send \`null\`.`,
-      );
-    return { ...policy, onOmitted };
+    return { ...this.policyFor(path), ignoresClasses: true };
   }
 
   /** A record has one version, so a migration that waits for a child's version never runs. */

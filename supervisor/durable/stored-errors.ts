@@ -19,8 +19,6 @@ export interface LossPolicy {
    * false for an error that would be refused even if `resume.errors` listed its classes.
    */
   onLoss?(kind: string, lost: readonly string[], isListable?: boolean): void;
-  /** Called for a property that is omitted because it is `undefined`. */
-  readonly onOmitted?: ((key: string) => void) | undefined;
 }
 
 export const LOST_CLASS = 'its class';

@@ -14,18 +14,12 @@ const ITEMS_MAX = 4;
 const FIELDS_MAX = 64;
 const VALUES_MAX = 512;
 
-/** A placeholder for the value of a getter, which a search must not call. */
-export const GETTER = Symbol('getter');
-
-/** Lists the contents of a collection or a plain object. Any other value has none. */
-export function* entriesOf(value: unknown): Generator<readonly [key: unknown, inner: unknown]> {
+/** Lists the contents of a collection or a plain object. Any other value has none, and no getter runs. */
+function* entriesOf(value: unknown): Generator<readonly [key: unknown, inner: unknown]> {
   if (Array.isArray(value) || value instanceof Map) yield* value.entries();
   else if (value instanceof Set) yield* [...value].entries();
   else if (typeof value === 'object' && value !== null && isPlainObject(value))
-    for (const key in value) {
-      const field = Object.getOwnPropertyDescriptor(value, key);
-      yield [key, field?.get ? GETTER : field?.value];
-    }
+    for (const key in value) yield [key, Object.getOwnPropertyDescriptor(value, key)?.value];
 }
 
 const isCredential = (key: unknown): key is string =>

@@ -109,7 +109,8 @@ class LeanActor {
   }
 
   get sessionId(): string {
-    return (this.#sessionId ??= this.system._bookId());
+    const cell = this[CELL];
+    return (this.#sessionId ??= cell?.durability ? cell.path : this.system._bookId());
   }
 
   get clock(): unknown {

@@ -93,7 +93,7 @@ function subscribe(this: ActorInternals, to: Listener, error?: Listener, complet
   // XState subscribes for `syncSnapshot` when the actor starts.
   if (IMMEDIATE in given || (this._syncSnapshot && this._processingStatus === NOT_STARTED))
     return original();
-  if (effects.isInAction) warnOfListener(this);
+  checkListener(this);
 
   const present = this._snapshot;
   const isBehind = effects.earlierSnapshotOf(this[CELL] as Cell) !== undefined;
@@ -154,13 +154,16 @@ class DeferredObserver {
 }
 
 function on(this: ActorInternals, ...args: unknown[]): unknown {
-  if (durableOf(this).effects.isInAction) warnOfListener(this);
+  checkListener(this);
   return inheritedBy(this).on.apply(this as never, args as never);
 }
 
-function warnOfListener(actor: ActorInternals): void {
+/** A restore repeats the start of a promise or callback, but no step and no action. */
+function checkListener(actor: ActorInternals): void {
   const cell = actor[CELL] as Cell;
-  if (cell.parent && !canListenAgain(actor)) durableOf(actor).listensTo(cell);
+  const durable = durableOf(actor);
+  if (cell.parent && (durable.effects.isInAction || durable.turns.isOpen) && !canListenAgain(actor))
+    durable.listensTo(cell);
 }
 
 /** Lets a descendant's stop be undone, and gives its failure a turn. */

@@ -26,6 +26,30 @@ export const setParent = <Child extends object>(child: Child, parent: object): C
 export const handleEvent = (actor: unknown, event: EventObject): void =>
   (actor as Actor)._send(event);
 
+/** Calls `before` whenever the actor is about to be stopped. */
+export function wrapStop(actor: Actor, before: () => unknown): void {
+  const stop = actor._stop.bind(actor);
+  actor._stop = () => (before(), stop());
+}
+
+/** Calls `check` before the actor finishes. If that throws, the step fails as if its transition had. */
+export function checkBeforeFinish(actor: Actor, check: () => void): void {
+  const { update } = actor;
+  actor.update = (snapshot, event) => {
+    if (snapshot.status === 'done') {
+      const before = actor._snapshot;
+      try {
+        actor._snapshot = snapshot;
+        check();
+      } catch (error) {
+        actor._snapshot = { ...before, status: 'error', output: undefined, error };
+        return actor._error(error);
+      }
+    }
+    update.call(actor, snapshot, event);
+  };
+}
+
 export const processingStatusOf = (actor: unknown): number => (actor as Actor)._processingStatus;
 export const scopeOf = (actor: unknown): unknown => (actor as Actor)._actorScope;
 export const currentEventOf = (actor: unknown): EventObject | undefined =>

@@ -75,14 +75,22 @@ export function reportStartOnce(child: ActorInternals): void {
   };
 }
 
+const listenersOf = ({ observers, eventListeners }: ActorInternals): number =>
+  observers.size + eventListeners.size;
+
+const allowed = new WeakMap<ActorInternals, number>();
+
+/** Called once the system's observers have seen a new actor. They see it again when it is restored. */
+export const allowListeners = (actor: ActorInternals): void =>
+  void allowed.set(actor, listenersOf(actor));
+
 /**
  * Called before a child starts, so any listener comes from the step that has spawned it. A restore
  * does not repeat that step, but a machine that handles `mesh.resume` can subscribe again.
  */
 export const hasUnrestorableListener = (child: ActorInternals): boolean =>
-  child.observers.size + child.eventListeners.size > 0 &&
+  listenersOf(child) > (allowed.get(child) ?? 0) &&
   child._processingStatus === NOT_STARTED &&
-  child.options.snapshot === undefined &&
   !canListenAgain(child);
 
 export const canListenAgain = (child: ActorInternals): boolean =>

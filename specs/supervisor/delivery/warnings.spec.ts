@@ -1,19 +1,11 @@
-import { createMachine, sendTo } from 'xstate';
+import { createMachine } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { startTree } from '../../../runtime/library/start-tree.ts';
 import { WARNINGS_MAX } from '../../../supervisor/delivery/warnings.ts';
 import { child } from '../../support/supervised.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';
 
-const byId = ({ system, event }) => system.get(event.id);
-const order = createMachine({
-  on: {
-    now: { actions: sendTo(byId, { type: 'reserve' }) },
-    later: { actions: sendTo(byId, { type: 'reserve' }, { delay: 5 }) },
-    look: { actions: byId },
-    remind: { actions: sendTo(({ self }) => self, { type: 'reserve' }) },
-  },
-});
+const order = createMachine({});
 
 async function shop(options = {}) {
   const warnings: string[] = [];
@@ -56,25 +48,5 @@ describe('an undeliverable event', () => {
     await using world = await shop({ warnsOfDeadLetters: false });
     world.tree.send('shop/ordre', { type: 'pay' });
     expect([world.warnings, world.tree.deadLetters.count]).toEqual([[], 1]);
-  });
-});
-
-describe.each([true, false])('sendTo (plans: %s)', (plans) => {
-  it.each([
-    ['now', 'seats'],
-    ['now', 'stok'],
-    ['later', 'stock'],
-  ])('warns with the sibling’s path when sending %s to the id %s', async (type, id) => {
-    await using world = await shop({ plans });
-    world.tree.actor('shop/order').send({ type, id });
-    expect(world.warnings).toEqual([
-      expect.stringMatching(`^shop/order sent reserve to itself .*'${id}'.*'shop/back/stock'`),
-    ]);
-  });
-
-  it('does not warn about an intentional send to self or an id lookup', async () => {
-    await using world = await shop({ plans });
-    for (const type of ['look', 'remind']) world.tree.actor('shop/order').send({ type, id: 'x' });
-    expect(world.warnings).toEqual([]);
   });
 });

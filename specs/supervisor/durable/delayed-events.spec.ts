@@ -1,14 +1,5 @@
 import { expect, it } from 'vitest';
-import {
-  assign,
-  cancel,
-  createMachine,
-  fromCallback,
-  raise,
-  sendParent,
-  sendTo,
-  spawnChild,
-} from 'xstate';
+import { assign, createMachine, fromCallback, raise, sendParent, sendTo, spawnChild } from 'xstate';
 import { afterCrash, contextOf, durable, program } from '../../support/durable-world.ts';
 import { ACTOR, log, machineOf, releases } from '../../support/durable/family.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
@@ -92,26 +83,6 @@ it('removes a delayed event from the record if its recipient has finished', asyn
   await using world = await program(journal, [durable(machineOf({ entry }, { job }))]);
   await world.clock.advance(DELAY_MS);
   expect(JSON.parse(journal.load('root/a').record).deadlines).toBeUndefined();
-});
-
-it('warns once if a timer takes the id of a pending one', async () => {
-  const options = { id: 'reminder', delay: DELAY_MS };
-  const logic = createMachine({
-    on: {
-      remind: { actions: raise({ type: 'remind' }, options) },
-      postpone: { actions: [cancel('reminder'), raise({ type: 'remind' }, options)] },
-    },
-  });
-  const warnings: string[] = [];
-  await using world = await program(new MemoryJournal(), [durable(logic)], {
-    logger: ({ level, message }) => void (level === 'warn' && warnings.push(message)),
-  });
-  for (const type of ['remind', 'postpone']) await world.notify('a', type);
-  await world.clock.advance(2 * DELAY_MS);
-  expect(warnings).toEqual([]);
-
-  for (const type of ['remind', 'remind']) await world.notify('a', type);
-  expect(warnings).toEqual([expect.stringMatching(/root\/a .*"reminder"/)]);
 });
 
 it('keeps a delayed event stored when an older one with its id fires', async () => {

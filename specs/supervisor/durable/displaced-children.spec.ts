@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { fromPromise, spawnChild, stopChild } from 'xstate';
-import { startTestTree } from '../../../runtime/library/testing/index.ts';
+import { assign, fromPromise, spawnChild, stopChild } from 'xstate';
 import { ACTOR, GATE, askGate, log, machineOf, releases } from '../../support/durable/family.ts';
 
 const jobOf = (open) => machineOf({ initial: 'open', states: { open, over: { type: 'final' } } });
@@ -61,22 +60,51 @@ describe.each(['durable', 'keyed'])('the displaced children of a %s actor', (kin
     await app.send(ACTOR, 'go');
     expect(await keysIn(app)).toHaveLength(1);
   });
-});
 
-const named = spawnChild('job', { id: 'job' });
+  it('include one whose id is used again', async () => {
+    const logic = parentOf(jobOf({ after: { 1_000: 'over' } }), spawnChild('job', { id: 'job' }));
+    await using app = releases(kind);
+    await app.start(logic);
+    await app.send(ACTOR, 'go', 'go');
 
-it.each([
-  ['whose id is used again', [named, named], 1],
-  ['with inline logic', [spawnChild(jobOf({})), spawnChild('job')], 1],
-  ['that is stopped before its id is used again', [named, stopChild('job'), named], 0],
-])('does not store a child %s', async (_, actions, warningCount) => {
-  const warnings = [];
-  await using tree = await startTestTree(
-    { id: 'app', children: [{ id: 'a', logic: parentOf(jobOf({}), actions), resume: 'snapshot' }] },
-    { logger: ({ level, message }) => level === 'warn' && warnings.push(message) },
+    await app.start(logic);
+    await app.tree.advance(5_000);
+    expect(await app.logAt(ACTOR)).toEqual(Array(2).fill('xstate.done.actor.job'));
+  });
+
+  it.each([false, true])(
+    'include the newer one if the older is stopped (restart: %s)',
+    async (restarts) => {
+      const logic = machineOf(
+        {
+          entry: [
+            assign({ older: ({ spawn }) => spawn('job', { id: 'job' }) }),
+            spawnChild('job', { id: 'job' }),
+          ],
+          on: {
+            go: { actions: stopChild(({ context }) => context.older) },
+            'xstate.done.actor.*': { actions: log() },
+          },
+        },
+        { job: jobOf({ after: { 1_000: 'over' } }) },
+      );
+      await using app = releases(kind);
+      await app.start(logic);
+      await app.send(ACTOR, 'wake');
+      if (restarts) await app.start(logic);
+      await app.send(ACTOR, 'go');
+
+      await app.start(logic);
+      await app.tree.advance(5_000);
+      expect(await app.logAt(ACTOR)).toHaveLength(1);
+    },
   );
-  await tree.sendDurably('app/a', { type: 'go' });
 
-  expect(Object.keys((await tree.read('app/a')).children)).toHaveLength(1);
-  expect(warnings).toEqual(Array(warningCount).fill(expect.stringContaining('stopChild')));
+  it('fail the step if their logic is inline', async () => {
+    await using app = releases(kind);
+    await app.start(parentOf(jobOf({}), [spawnChild(jobOf({})), spawnChild('job')]));
+    await expect(
+      app.tree.sendDurably(ACTOR, { type: 'go' }, { id: 'go', until: 'applied' }),
+    ).rejects.toThrow(/inline logic/);
+  });
 });

@@ -135,13 +135,4 @@ describe.each(['durable', 'keyed'])('in a %s actor', (kind) => {
       expect(await run(logic, ...types)).toEqual([]);
     });
   });
-
-  it('an action that listens to a child causes a warning', async () => {
-    const listen = ({ self }) => self.getSnapshot().children.kid.on('ready', () => {});
-    const logic = machineOf(
-      { invoke: { id: 'kid', src: 'kid' }, on: { go: { actions: listen } } },
-      { kid: machineOf({}) },
-    );
-    expect(await run(logic, 'go')).toEqual([expect.stringContaining('has a listener')]);
-  });
 });

@@ -173,16 +173,6 @@ describe('a message between durable actors', () => {
     ]);
   });
 
-  it('is delivered in order, with one warning, if it is not plain data', async () => {
-    const lines = [];
-    const { world, send } = await opened({}, { logger: ({ message }) => lines.push(message) });
-    await send(notes(1, 2, 3, 4).map((one) => (one.n % 2 ? one : { ...one, call() {} })));
-    expect([gotBy(world), lines]).toEqual([
-      [1, 2, 3, 4],
-      [expect.stringContaining('not plain data')],
-    ]);
-  });
-
   it('is quarantined and reported if it is corrupt', async () => {
     const { journal, world, send, again } = await opened();
     await world.tree.terminateChild('root', 's');

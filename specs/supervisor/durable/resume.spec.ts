@@ -91,19 +91,13 @@ describe('resume: snapshot', () => {
     },
   );
 
-  it.each([
-    ['its result', { sum: 7 }, { status: 'done', value: 'finished', output: { sum: 7 } }],
-    [
-      'only its state if the result is not serializable',
-      () => 7,
-      { status: 'done', value: 'finished' },
-    ],
-  ])('after a process restart, a finished machine shows %s', async (_, sum, shown) => {
+  it('after a process restart, a finished machine shows its result', async () => {
+    const shown = { status: 'done', value: 'finished', output: { sum: 7 } };
     const ending = createMachine({
       id: 'ending',
       context: {},
       initial: 'up',
-      output: () => sum,
+      output: shown.output,
       states: { up: { on: { finish: 'finished' } }, finished: { type: 'final' } },
     });
     const journal = new MemoryJournal();

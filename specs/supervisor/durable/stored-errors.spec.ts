@@ -207,14 +207,9 @@ describe.each([
     ]);
   });
 
-  it.each([
-    ['Symbol(tag)', () => ({ [Symbol('tag')]: 1 })],
-    ['index', () => /a/.exec('a')],
-    ['Stack', () => new (class Stack extends Array {})()],
-    ['zone', () => Object.assign(new Date(0), { zone: 'UTC' })],
-    ['body', () => Object.assign(new Error('large'), { body: ['x'.repeat(9e6)] })],
-  ])('warns that it loses %s', async (part, make) => {
-    expect((await afterRestart(make)).warnings).toEqual([expect.stringContaining(part)]);
+  it('warns that an error loses a large field', async () => {
+    const make = () => Object.assign(new Error('large'), { body: ['x'.repeat(9e6)] });
+    expect((await afterRestart(make)).warnings).toEqual([expect.stringContaining('body')]);
   });
 });
 

@@ -392,8 +392,7 @@ If a guessed value cannot occur, replace it in these options:
     expect(onGo).not.toHaveBeenCalled();
   });
 
-  it('finds a context that a restore changes', async () => {
-    // A getter comes back as a plain value.
+  it('finds a context that a restore would change', async () => {
     let reads = 0;
     const machine = storing(() => ({
       get reads() {
@@ -402,7 +401,7 @@ If a guessed value cannot occur, replace it in these options:
     }));
     expect(await failuresOf(machine)).toEqual({});
     expect(await failuresOf(machine, { durable: true })).toEqual({
-      'a: go': expect.stringMatching(/A restore changes the actor\n  from .*\n  to [^]*1\. go.*✗/),
+      'a: go': expect.stringMatching(/the getter reads[^]*1\. go.*✗/),
     });
   });
 
