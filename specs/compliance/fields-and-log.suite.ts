@@ -132,6 +132,40 @@ export function fieldsAndLogSuite(journalOf) {
       });
     });
 
+    it.each([
+      ['throws', ({ context }) => context.customer.trim(), 'trim'],
+      ['returns a promise', ({ context }) => context.customer ?? Promise.resolve(), 'synchronous'],
+      ['returns an object', ({ context }) => context.customer ?? new Date(0), 'strings'],
+    ])('refuse a query while its field %s for some actor', async (_, customer, cause) => {
+      const refusal = {
+        code: 'MESH_ERR_CLUSTER_INDEX_INCOMPLETE',
+        message: expect.stringMatching(`order/2: .*${cause}`),
+      };
+      await restart({ fields: { customer } });
+      await Promise.all([set(1, 'ann'), set(2, undefined)]);
+      await expect(ordersOf('ann')).rejects.toMatchObject(refusal);
+      const group = { supervisor: 'order', where: { customer: 'ann' } };
+      await expect(tree.cluster.pause(group)).rejects.toMatchObject(refusal);
+
+      await restart();
+      expect(await ordersOf('ann')).toEqual(['1']);
+      await restart({ fields: { customer } });
+      await expect(ordersOf('ann')).rejects.toMatchObject(refusal);
+      await set(2, 'ann');
+      expect(await ordersOf('ann')).toEqual(['1', '2']);
+    });
+
+    it('answer a query only after the rebuild of several pages', async () => {
+      await restart(NO_OPTIONS);
+      const all = Array.from({ length: 1100 }, (_, key) => 1000 + key);
+      await Promise.all(all.map((key) => set(key, key % 1000)));
+
+      await restart();
+      expect(await ordersOf(99)).toEqual(['1099', '2099']);
+      await restart({ fields: { customer: ({ context }) => context.customer + 1 } });
+      expect(await ordersOf(99)).toEqual(['1098', '2098']);
+    });
+
     it('rebuild the index and mark the gap after a release without the options', async () => {
       await restart();
       await Promise.all([set(1, 'ann'), set(2, 'ann')]);
@@ -140,7 +174,7 @@ export function fieldsAndLogSuite(journalOf) {
       await tree.cluster.delete('order/2');
 
       await restart();
-      await until(async () => (await ordersOf('bob')).length === 1);
+      expect(await ordersOf('bob')).toEqual(['1']);
       expect([await ordersOf('ann'), await types(2)]).toEqual([[], []]);
       await set(1, 'cyd');
       expect(await types(1)).toEqual(['xstate.init', 'set', 'mesh.log.gap', 'set']);

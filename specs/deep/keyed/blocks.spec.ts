@@ -89,6 +89,7 @@ const CALLS = {
   'list by the age of a parent': ['a', { ...PAGE, states: ['open'], names: ['top'], untilMs: 0 }],
   'list by suspension': ['a', { ...PAGE, isHeld: true }],
   'list by call': ['a', { ...PAGE, hasCalls: true }],
+  fieldIndex: [1024, 'customer failed', [' field:1;']],
   'list by field': ['a', { ...PAGE, fields: [{ name: 'customer', value: '7' }] }],
   log: [path, { after: 0, before: FAR, nowMs: 0, limit: 100 }],
   entryTimes: [[path]],

@@ -2,6 +2,7 @@
 import type { SQLInputValue } from 'node:sqlite';
 import type { Clock } from '../../../../machines/kernel/clock.ts';
 import type {
+  FieldIndex,
   Gauges,
   ListedRow,
   NamedStates,
@@ -20,6 +21,7 @@ import {
   UNOWNED,
   FAILING_COUNTS,
   FAILING_SQL,
+  fieldIndexSql,
   gaugesSql,
   healthSql,
   indexEntriesIn,
@@ -183,6 +185,12 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         .sort(([a], [b]) => a.compare(b))
         .slice(0, limit)
         .map(([, actor]) => actor);
+    },
+
+    async fieldIndex(firstSlot, name, marks) {
+      const values = [firstSlot, name, marks[0] ?? null, marks.at(-1) ?? null];
+      const rows = hasTable(db, 'mesh_field') ? shared<FieldIndex>(fieldIndexSql(), ...values) : [];
+      return rows[0] ?? { scanned: 0 };
     },
 
     async log(path, { after, before, nowMs, limit, isNewestFirst }) {

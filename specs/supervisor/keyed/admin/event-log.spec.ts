@@ -69,15 +69,16 @@ it('the log has each step once despite lost statements, and its entries expire',
   expect(world.rows('SELECT * FROM mesh_event')).toEqual([]);
 });
 
-it('a field that throws is logged, and does not stop the actor or the other fields', async () => {
-  const lines = [];
+it('an asynchronous field is refused at the start', async () => {
+  const start = async () => startTestTree(loggedOrders({ fields: { city: async () => 'ulm' } }));
+  await expect(start()).rejects.toMatchObject({ details: { field: 'keyed.fields.city' } });
+});
+
+it('a field that throws does not stop the actor or the other fields', async () => {
   const fields = { city: ({ context }) => context.address.city, state: ({ value }) => value };
-  await using tree = await startTestTree(loggedOrders({ fields }), {
-    logger: ({ message }) => lines.push(message),
-  });
+  await using tree = await startTestTree(loggedOrders({ fields }));
   tree.send('order/1', { type: 'pay', cents: 100 });
   await tree.settle();
-  expect(lines.filter((line) => line.includes('field city'))).toHaveLength(1);
 
   await tree.advance(HOUR);
   expect(await tree.cluster.list('order', { where: { state: 'closed' } })).toHaveLength(1);
