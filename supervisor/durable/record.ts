@@ -46,6 +46,8 @@ export interface DurableRecord {
   readonly snapshot: unknown;
   /** The machine's fingerprint, from `releaseOf`. */
   readonly release?: string | undefined;
+  /** The result of `detailsOf`. */
+  readonly details?: string | undefined;
   /** The delayed transitions and invocations of the active states. */
   readonly waits?: readonly string[] | undefined;
   readonly deadlines?: readonly SavedDeadline[] | undefined;

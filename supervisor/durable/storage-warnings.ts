@@ -2,8 +2,6 @@
 import type { Cell } from '../delivery/cell.ts';
 import type { Logger } from '../ports.ts';
 import { snapshotOf } from '../xstate/internals.ts';
-import { isMachine } from '../xstate/shape.ts';
-import { familyOf } from './releases/chart.ts';
 import { LOST_CLASS, type LossPolicy } from './stored-errors.ts';
 import { secretFieldIn } from './suspect-values.ts';
 
@@ -15,7 +13,6 @@ const PARTS_MAX = 12;
 export class StorageWarnings {
   readonly #logger: Logger | undefined;
   readonly #subjects = new Set<string>();
-  readonly #checkedMachines = new WeakSet<object>();
 
   constructor(logger: Logger | undefined) {
     this.#logger = logger;
@@ -46,19 +43,6 @@ export class StorageWarnings {
   /** The policy for the messages that the actor at `path` sends. */
   messagePolicyFor(path: string): LossPolicy {
     return { ...this.policyFor(path), ignoresClasses: true };
-  }
-
-  /** A record has one version, so a migration that waits for a child's version never runs. */
-  childVersions(logic: unknown): void {
-    if (!isMachine(logic) || this.#checkedMachines.has(logic)) return;
-    this.#checkedMachines.add(logic);
-
-    for (const { id, version } of familyOf(logic).slice(1))
-      if (version !== undefined)
-        this.once(
-          `version ${id}`,
-          `The \`version\` of the child machine ${id} is ignored. To run \`migrate\`, raise the version of ${logic.id}.`,
-        );
   }
 
   /** A child machine's snapshot has no `input`, and its stored `origin` omits credentials. */

@@ -97,26 +97,20 @@ export const check: Run = async (invocation) => {
   const machine = await loadMachine(invocation, args['new'] ?? '');
   assertNoPlaceholders(machine, 'checked');
 
-  const { isOk, findings, warnings, states, stored, needsNewVersion } = await checkRelease(
-    chart,
-    machine,
-    {
-      migrate: migrate === undefined ? undefined : await migrationOf(migrate),
-      version: text(options['resumeVersion']),
-      input: (await modelIn(options))?.input,
-      accept,
-      journal,
-      path: text(options['path']),
-    },
-  );
+  const { isOk, findings, states, stored, needsNewVersion } = await checkRelease(chart, machine, {
+    migrate: migrate === undefined ? undefined : await migrationOf(migrate),
+    version: text(options['resumeVersion']),
+    input: (await modelIn(options))?.input,
+    accept,
+    journal,
+    path: text(options['path']),
+  });
 
   if (!chart.saved)
     out.note(
       `${file} has no sample records, so only its state names were checked. Regenerate it with \`mesh machine graph\`.`,
     );
   if (journal !== undefined) out.note(`Stored actors of ${machine.id} checked: ${stored}.`);
-  for (const { what, stored: count, sample } of warnings)
-    out.note(`Warning: ${what}${count > 0 ? ` (${count} stored, such as ${sample})` : ''}.`);
 
   const lost = states.filter(({ canContinue }) => !canContinue);
   const details = { states: lost, findings, needsNewVersion };
@@ -164,12 +158,13 @@ async function journalToCheck(options: Invocation['options'], cleanup: Disposabl
   return isControlledByOtherUser(journal) ? copyJournal(journal, cleanup) : journal;
 }
 
-type Accepted = Acceptable | 'stranded';
+type Accepted = Acceptable | 'misread' | 'stranded';
 
 const ACCEPTABLE: Readonly<Record<Accepted, true>> = {
   ends: true,
   begins: true,
   shifts: true,
+  misread: true,
   stranded: true,
 };
 
@@ -179,7 +174,7 @@ function acceptedIn(options: Invocation['options']): Accepted[] {
   if (wrong !== undefined)
     throw commandError(
       'MESH_ERR_CLI_USAGE',
-      `--accept must be ends, begins, shifts or stranded, got ${wrong}.`,
+      `--accept must be ends, begins, shifts, misread or stranded, got ${wrong}.`,
     );
   return accepted as Accepted[];
 }

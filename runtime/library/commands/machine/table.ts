@@ -53,7 +53,7 @@ export const CHECK_COMMAND = {
     { flags: '--path <path>', summary: 'check only the stored actors at or below this path' },
     {
       flags: '--accept <findings>',
-      summary: 'intended changes: ends, begins, shifts, stranded',
+      summary: 'intended changes: ends, begins, shifts, misread, stranded',
       isList: true,
     },
     {
