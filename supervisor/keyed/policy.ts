@@ -2,13 +2,11 @@
 import type { Child } from '../child.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { isStateIncompatible } from '../durable/errors.ts';
+import { runningPromiseIn, stopAfterGrace } from '../calls/grace.ts';
 import { DurablePolicy } from '../durable/policy.ts';
-import { hasRunningPromise, isMidStep } from '../durable/xstate-durable.ts';
+import { isMidStep } from '../durable/xstate-durable.ts';
 import type { ExitReason } from '../exit-reason.ts';
 import type { RestartTerms, StopTiming } from '../policy.ts';
-
-/** How long an actor may take to finish its step when it must leave, or when its place is needed. */
-export const STEP_GRACE_MS = 1000;
 
 export class KeyedPolicy extends DurablePolicy {
   override startFailed(child: Child, reason: ExitReason, cause: unknown): boolean {
@@ -18,14 +16,13 @@ export class KeyedPolicy extends DurablePolicy {
     return true;
   }
 
-  /** The actor continues elsewhere. Its owner stops it once its step has ended and its promises have settled. */
+  /** The actor continues elsewhere, so it finishes its step and gets no `mesh.stop`. */
   override beforeStop(child: Child, cell: Cell): StopTiming {
-    if (!child.supervisor.spec.keyed) return 'default';
-    if (child.shutdown !== 'brutal_kill')
-      return hasRunningPromise(cell) || isMidStep(cell) ? 'later' : 'now';
-    if (!isMidStep(cell)) return 'now';
+    if (!child.supervisor.spec.keyed) return super.beforeStop(child, cell);
+    const hasGrace = child.shutdown !== 'brutal_kill' && runningPromiseIn(cell);
+    if (!hasGrace && !isMidStep(cell)) return 'now';
 
-    child.setTimer(STEP_GRACE_MS, () => child.kill());
+    stopAfterGrace(child, cell, () => child.continueStop('now'));
     return 'later';
   }
 

@@ -93,6 +93,7 @@ export class TreeDate {
       monotonicNow: () => this.#clock.monotonicNow(),
       setTimeout: (fire, ms) => this.#clock.setTimeout(() => this.within(fire), ms),
       clearTimeout: (id) => this.#clock.clearTimeout(id),
+      whenSettled: (fire) => this.#clock.whenSettled(() => this.within(fire)),
     };
     const scope: AsyncAttribution['detached'] & object = {
       runInAsyncScope: (run, self, ...args) => this.within(() => run.apply(self as never, args)),

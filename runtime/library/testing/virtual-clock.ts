@@ -7,6 +7,9 @@ interface Timer {
   live: boolean;
 }
 
+/** This leaves a test time to settle a promise after it has called `stop`. */
+const SETTLED_TURNS = 30;
+
 const isBefore = (a: Timer, b: Timer): boolean =>
   a.due < b.due || (a.due === b.due && a.sequence < b.sequence);
 
@@ -52,6 +55,10 @@ export class VirtualClock implements Clock {
     if (!timer?.live) return;
     timer.live = false;
     this.#live--;
+  }
+
+  whenSettled(fn: () => void): void {
+    void settle(SETTLED_TURNS).then(fn);
   }
 
   /** Advances time by `ms`. The work that a timer triggers settles before the next timer fires. */

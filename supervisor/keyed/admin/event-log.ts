@@ -1,7 +1,7 @@
 /** Turns the steps of one keyed actor and its child machines into log entries. */
 import type { AnyActor, AnyEventObject, EventObject } from 'xstate';
 import { callIn } from '../../calls/call-state.ts';
-import { errorText } from '../../calls/managed-call.ts';
+import { errorText, isPlainPromise } from '../../calls/stored-promise.ts';
 import type { Cell } from '../../delivery/cell.ts';
 import { isCommand } from '../../delivery/commands.ts';
 import type { JournalLetter } from '../../durable/journal.ts';
@@ -42,7 +42,7 @@ export class EventLog implements StepLog {
 
   before(cell: Cell, source: Cell | 'timer' | undefined, event: AnyEventObject): void {
     const before = snapshotOf(cell);
-    const call = event.type === 'xstate.promise.reject' && callIn(before);
+    const call = event.type === 'xstate.promise.reject' && !isPlainPromise(cell) && callIn(before);
     const isStateful = !cell.parent || isMachine(internals(cell.actor).logic);
     if (!call && (!isStateful || isCommand(event))) return;
     if (this.#steps.length === 0) this.#state = stateLabel(snapshotOf(cell.top));

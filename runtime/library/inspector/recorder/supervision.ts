@@ -40,6 +40,7 @@ export function recordExit(
     add(reason, report.willRestart ? 'restarting' : 'stopped');
   } else if (type === 'start_error') add(describe(report.cause), 'start_failed');
   else if (type === 'intensity') settle(report.child, 'gave_up');
+  else if (type === 'restart_limit') settle(path, 'stopped');
   else if (type === 'set_aside') settle(path, 'suspended');
   else if (type === 'restart' && !settle(path, 'restarted')) {
     const strategy = trees.supervisor(supervisor.path)?.info()?.strategy;
