@@ -12,6 +12,7 @@ import { systemRandom } from '../../../system/random.system.ts';
 import { announceJournal } from './announce.ts';
 import { watchExit } from './clean-exit.ts';
 import type { PostgresJournal } from '../postgres/postgres-journal.ts';
+import { processMemory } from './process-memory.ts';
 import type { Lineage } from './release.ts';
 import { treeParts } from './tree-parts.ts';
 
@@ -51,7 +52,7 @@ export async function openKeyedTree(
     });
   };
   const join = async (membership: Membership): Promise<Tree> => {
-    const tree = await create(membership);
+    const tree = await create({ ...membership, memory: processMemory });
     const { toStored } = formerPaths;
     if (tree.cluster) treeParts.set(tree.cluster, { store, toStored, logger });
     return tree;
