@@ -3,6 +3,7 @@ import type { EventObject } from 'xstate';
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { nearest } from '../../machines/kernel/did-you-mean.ts';
 import type { Child } from '../child.ts';
+import { supervisorError } from '../errors.ts';
 import type { Logger } from '../ports.ts';
 import type { DeadLetter, DeadLetterReason } from './dead-letters.ts';
 
@@ -90,12 +91,17 @@ export class DeliveryWarnings extends LimitedWarnings {
     });
   }
 
-  misdirected(path: string, { type }: EventObject, id: string): void {
-    this.warn(
-      id,
-      (name) =>
-        `${path} sent ${type} to itself because system.get('${name}') found no actor. A systemId is visible ` +
-        `only within its own child. Address another child by its path: system.get('${this.#nearestPath(name) ?? 'PATH'}').`,
+  misdirected(path: string, { type }: EventObject, id: string): Error {
+    const name = id.slice(0, NAME_CHARS_MAX);
+    const likely = this.#nearestPath(name) ?? 'PATH';
+    return supervisorError(
+      'MESH_ERR_SUPERVISOR_EVENT_INVALID',
+      `${path} cannot send ${type}, because system.get('${name}') found no actor. A systemId is visible ` +
+        `only within its own child. Address another child by its path: system.get('${likely}').`,
+      {
+        hint: 'If the actor is optional, test the ref before you send to it.',
+        details: { path, type, id: name },
+      },
     );
   }
 

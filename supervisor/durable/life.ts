@@ -1,5 +1,4 @@
 /** One incarnation of a durable actor, from its record to its exit. */
-import type { Snapshot } from 'xstate';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Cell, Timer } from '../delivery/cell.ts';
 import type { FailureSource } from './failure.ts';
@@ -40,8 +39,6 @@ export class Life {
   stored: string | null | undefined;
   /** The state in which this incarnation, or one that it continues, satisfied `ready`. */
   readyIn: DurableRecord['readyIn'];
-  /** A finished actor's snapshot from before its last turn. */
-  beforeFinish: Snapshot<unknown> | undefined = undefined;
   repeatedWork: RepeatedWork | undefined = undefined;
   /** The callbacks and observables that start after the next commit. Until then, other events wait. */
   startingCallbacks = 0;

@@ -1,6 +1,7 @@
 /** Runs a path as a durable actor on the real runtime, and kills and restores it after every step. */
 import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { escaped, type Replacer } from '../../../supervisor/durable/placeholders.ts';
+import { DurableTree } from '../../../supervisor/durable/durable-tree.ts';
 import type { StorageWarnings } from '../../../supervisor/durable/storage-warnings.ts';
 import {
   createTree,
@@ -18,7 +19,6 @@ import { keyOf, stateName } from './model-paths.ts';
 import { ModelRun, type Move } from './model-run.ts';
 import { isolateActions, withRealRefs } from './restore-data.ts';
 import { pathTo, type Visit } from './search/steps.ts';
-import { warnStrictly } from './strict-warnings.ts';
 import { VirtualClock, settle } from './virtual-clock.ts';
 
 /** The paths of one transition that run: the shortest, the longest, and some between. */
@@ -127,7 +127,7 @@ export async function restoreAfterEachStep(
       { id: 'test', type: 'supervisor', children: [peer, child] },
       { clock, random, journal, onReport },
     );
-    warnStrictly(created, warnings);
+    DurableTree.warningsOf(created as DurableTree).once = warnings.once.bind(warnings);
     return created;
   };
   let tree = newTree();

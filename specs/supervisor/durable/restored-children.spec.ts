@@ -199,17 +199,20 @@ describe('the id of a restored child', () => {
 describe('a listener on a child', () => {
   const watcher = fromCallback(({ input }) => input.subscribe(() => {}).unsubscribe);
 
-  async function warningsOf(config, resume = 'snapshot') {
+  async function failureOf(config, resume = 'snapshot') {
     const logic = machineOf(config, { ...WORK, watcher, machine: machineOf({}) });
-    const warnings: string[] = [];
-    await using world = await program(new MemoryJournal(), [durable(logic, resume)], {
-      logger: ({ level, message }) => void (level === 'warn' && warnings.push(message)),
-    });
-    await world.notify('a', 'go');
-    await world.tree.terminateChild('root', 'a');
-    await world.tree.restartChild('root', 'a');
-    await world.notify('a', 'go');
-    return warnings;
+    try {
+      await using world = await program(new MemoryJournal(), [durable(logic, resume)]);
+      const reports = [];
+      world.tree.onReport((report) => 'cause' in (report.reason ?? report) && reports.push(report));
+      await world.notify('a', 'go');
+      await world.tree.terminateChild('root', 'a');
+      await world.tree.restartChild('root', 'a');
+      await world.notify('a', 'go');
+      return JSON.stringify(reports[0]);
+    } catch (error) {
+      return JSON.stringify(error);
+    }
   }
 
   const listening =
@@ -220,17 +223,23 @@ describe('a listener on a child', () => {
       return { ref };
     };
   const subscribe = (ref) => ref.subscribe(() => {});
+  const resubscribe = ({ context: { ref } }) => subscribe(ref);
   const context = listening('machine', subscribe);
+  const spawned = { context: listening('machine', () => {}) };
 
   it.each([
     ['`subscribe` in the initial context', { context }],
     ['`subscribe` on a promise', { entry: assign(listening('promise', subscribe)) }],
     ['`on`', { entry: assign(listening('machine', (ref) => ref.on('due', () => {}))) }],
-  ])('causes one warning: %s', async (_, config) => {
-    expect(await warningsOf(config)).toEqual([expect.stringContaining('root/a/job')]);
+    [
+      'a later step',
+      { ...spawned, on: { go: { actions: assign((args) => (resubscribe(args), {})) } } },
+    ],
+    ['a custom action', { ...spawned, on: { go: { actions: resubscribe } } }],
+  ])('is an error that names the child: %s', async (_, config) => {
+    expect(await failureOf(config)).toMatch(/UNSERIALISABLE.*root\/a\/job/);
   });
 
-  const resubscribe = ({ context: { ref } }) => subscribe(ref);
   const watched = {
     context: ({ spawn }) => ({ ref: spawn('machine') }),
     invoke: { src: 'watcher', input: ({ context: { ref } }) => ref },
@@ -245,7 +254,7 @@ describe('a listener on a child', () => {
     ],
     ['an actor that begins anew', { context }, { from: 'snapshot', beginAnew: () => ({}) }],
     ['an actor that is not durable', { context }, 'fresh'],
-  ])('causes no warning if it comes from %s', async (_, config, resume?) => {
-    expect(await warningsOf(config, resume)).toEqual([]);
+  ])('is allowed if it comes from %s', async (_, config, resume?) => {
+    expect(await failureOf(config, resume)).toBeUndefined();
   });
 });

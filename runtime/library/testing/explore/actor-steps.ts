@@ -266,7 +266,9 @@ function withDueTimes(text: string, dueAt: (index: number) => number, fields = {
     leftMs: dueAt(at),
   }));
   forgetInputs(record.snapshot as SavedMachine);
-  return JSON.stringify({ ...record, savedAtMs: 0, deadlines, ...fields });
+  // Sessions are numbered, so they would make every state a new one.
+  const sessions = { lastSession: undefined, sessions: undefined };
+  return JSON.stringify({ ...record, savedAtMs: 0, deadlines, ...sessions, ...fields });
 }
 
 /** Only a later release reads a child machine's input, so it must not tell two states apart. */

@@ -21,9 +21,6 @@ export interface EffectSink {
 
 export { isPromiseLogic };
 
-/** The promises that replace child machines. */
-export const MACHINE_STUBS = new WeakSet<object>();
-
 function addressOf(actor: Pick<AnyActorRef, 'id'>): string {
   const parent = parentOf(actor);
   return parent && parentOf(parent) ? `${addressOf(parent)}/${actor.id}` : actor.id;
@@ -46,13 +43,10 @@ const mapValues = <From, To>(
 export function withStubs(machine: AnyStateMachine, sink: EffectSink): AnyStateMachine {
   const actorFor = (logic: AnyActorLogic, name: string): AnyActorLogic => {
     if (isMachine(logic) && !sink.replacesAll) return withStubs(logic, sink);
-    if (isPromiseLogic(logic) || sink.replacesAll) {
-      const stub = fromPromise(({ input, self, signal }) =>
+    if (isPromiseLogic(logic) || sink.replacesAll)
+      return fromPromise(({ input, self, signal }) =>
         sink.call(addressOf(self), name, input, signal),
       );
-      if (isMachine(logic)) MACHINE_STUBS.add(stub);
-      return stub;
-    }
     sink.unmodelled.add(
       `The actor ${name} of ${machine.id} is neither a machine nor a promise, so it is not run.`,
     );
