@@ -27,6 +27,8 @@ export interface OutsideStep {
   failure: { readonly error: unknown; readonly childPath?: string | undefined } | undefined;
   /** Set if the step must be neither repeated nor left tentative. */
   isLast: boolean;
+  /** Set if its undo also takes back what earlier steps have changed in place. */
+  hasOthersChanges?: boolean;
 }
 
 export class OutsideSteps {
@@ -36,6 +38,7 @@ export class OutsideSteps {
   #steps: OutsideStep[] = [];
   #whenFinal: (() => void)[] = [];
   #isRepeating = false;
+  #takeBacks = 0;
 
   constructor(actor: DurableActor) {
     this.#actor = actor;
@@ -78,8 +81,11 @@ export class OutsideSteps {
     if (step.failure) {
       this.#undo(1);
       this.#reject(step, step.failure);
-    } else if (step.isLast || this.#isRepeating || data.isDoubtful || data.isLarge) commit.seal();
-    else if (commit.isUnwritable) commit.seal();
+      return;
+    }
+
+    step.isLast ||= this.#isRepeating || data.isDoubtful || data.isLarge || commit.isUnwritable;
+    if (step.isLast) commit.seal();
     // Its effects have run, so it must not be repeated.
     else if (!defersEffects) this.sealed();
   }
@@ -91,6 +97,7 @@ export class OutsideSteps {
     const last = this.#steps.at(-1);
     if (changed === undefined) return true;
     if (!changed.isShared || defersEffects) last?.undoLog.push(changed.undo);
+    if (last) last.hasOthersChanges = changed.isShared;
     if (!changed.isShared || !(last?.failure || commit.hasWaitingEffects)) return true;
 
     persistence.changingInPlace.add(tag.machine);
@@ -130,20 +137,23 @@ export class OutsideSteps {
 
   /** Called if the state cannot be stored. Returns false if no outside event can be the cause. */
   takeBack(error: unknown): boolean {
-    if (this.#steps.length === 0) return false;
-    const { commit, life, defersEffects } = this.#actor;
-    const steps = this.#undo(this.#steps.length);
-    // If this fails too, the actor crashes, and its next incarnation gets the events.
+    const last = this.#steps.at(-1);
+    if (last === undefined) return false;
+    const { commit, life } = this.#actor;
+    // A step that has ended the backlog is the likely cause, and then no other needs repeating.
+    const steps = this.#undo(last.isLast && !last.hasOthersChanges ? 1 : this.#steps.length);
+    const takeBacks = ++this.#takeBacks;
+    // If the actor's own work cannot be stored, it crashes, and its next incarnation gets the events.
     commit.seal();
-    const [first] = steps as [OutsideStep];
-    if (!defersEffects || (steps.length === 1 && !life.writeError)) {
-      this.#reject(first, { error });
-      return true;
-    }
 
-    this.#isRepeating = true;
-    this.#repeat(steps);
-    this.#isRepeating = false;
+    if (steps.length === 1 && takeBacks === this.#takeBacks && !life.writeError)
+      this.#reject(last, { error });
+    else if (!this.#actor.defersEffects) this.#reject(last, { error });
+    else {
+      this.#isRepeating = true;
+      this.#repeat(steps);
+      this.#isRepeating = false;
+    }
     return true;
   }
 
