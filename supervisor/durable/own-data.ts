@@ -160,9 +160,9 @@ export class OwnData {
   }
 }
 
-const changedInPlace = (path: string, action: string): Error =>
+export const changedInPlace = (path: string, action: string): Error =>
   journalError(
     'MESH_ERR_JOURNAL_CONTEXT_CHANGED',
-    `The action "${action}" of ${path} changed the context without \`assign\`.`,
+    `The action "${action}" of ${path} changes the context without \`assign\`.`,
     { details: { path, action } },
   );

@@ -9,6 +9,7 @@ import { processLogger } from '../../system/process-logger.ts';
 import type { ChartTransition } from '../charts/chart.ts';
 import { chartError } from '../charts/errors.ts';
 import { checkFile, snapshotMode } from './behaviour/check-file.ts';
+import { changeByAction } from './changing-actions.ts';
 import { failureOf } from './failure-text.ts';
 import { ModelCoverage } from './model-coverage.ts';
 import type { ModelTest, ModelTests, SnapshotOptions } from './model.types.ts';
@@ -112,7 +113,8 @@ export function ownTests(
     passed.filter(({ before }) => !before),
     isIdle
       ? new Error(`${machine.id} took no transition, so nothing was tested.\n${reasons.join('')}`)
-      : failureIn(({ before, taken }) => !before || taken.length === 0),
+      : (failureIn(({ before, taken }) => !before || taken.length === 0) ??
+          (durable ? changeByAction(original) : undefined)),
   );
   cases.push(start);
 
