@@ -12,7 +12,7 @@ import { runWorlds } from './outages.ts';
 import type { RunResult } from './world.ts';
 
 const USAGE =
-  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]] [--tools] [--releases [--modes LIST] [--without-schemas]] [--operators [--modes LIST]] [--commands [--modes LIST]] [--live [--modes LIST]] [--groups [--modes LIST]]';
+  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]] [--rules] [--tools] [--releases [--modes LIST] [--without-schemas]] [--operators [--modes LIST]] [--commands [--modes LIST]] [--live [--modes LIST]] [--groups [--modes LIST]]';
 /** Beyond this one run takes hours and gigabytes. */
 const PEERS_MAX = 1000;
 const SEEDS_MAX = 1_000_000;
@@ -42,6 +42,7 @@ function parseOptions(args: readonly string[]) {
       keyed: { type: 'boolean', default: false },
       durable: { type: 'boolean', default: false },
       xstate: { type: 'boolean', default: false },
+      rules: { type: 'boolean', default: false },
       tools: { type: 'boolean', default: false },
       releases: { type: 'boolean', default: false },
       operators: { type: 'boolean', default: false },
@@ -71,6 +72,8 @@ function parseOptions(args: readonly string[]) {
     isDurable: values.durable,
     /** Generated XState programs instead of peers. */
     isXState: values.xstate,
+    /** Bursts and rejected events in such programs, instead of peers. */
+    isRules: values.rules,
     /** The test tools on such programs, instead of peers. */
     isTools: values.tools,
     /** Generated releases of a machine instead of peers. */
@@ -170,6 +173,7 @@ async function main(options: Options): Promise<number> {
   if (options.isKeyed) return (await import('./keyed.ts')).runKeyedSeeds(options);
   if (options.isDurable) return (await import('./durable.ts')).runDurableSeeds(options);
   if (options.isXState) return (await import('./xstate/command.ts')).runXStateSeeds(options);
+  if (options.isRules) return (await import('./xstate/rules.ts')).runRuleSeeds(options);
   if (options.isTools) return (await import('./xstate/tools/command.ts')).runToolSeeds(options);
   if (options.isReleases) return (await import('./releases/command.ts')).runReleaseSeeds(options);
   if (options.isOperators)

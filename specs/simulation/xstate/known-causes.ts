@@ -31,7 +31,7 @@ export const ACCEPTED_CAUSES: Readonly<Record<string, string>> = {
 
 /** The causes that the tree names in a warning or an error, and the modes in which they take effect. */
 export const WARNED_CAUSES: Readonly<Record<string, readonly [RegExp, (mode: Mode) => boolean]>> = {
-  'change-in-place': [/makes without `assign`/, isStored],
+  'change-in-place': [/changes the context without `assign`/, isStored],
   'action-throws-late': [
     /threw after the commit|did not crash any actor: Error: action failed/,
     isStored,

@@ -99,8 +99,15 @@ const query = (snapshot: Partial<xstate.AnyMachineSnapshot> | undefined) =>
 /** As documented, `*` matches neither the exit of a child nor `mesh.stop`. The rest are this harness's events. */
 const NOT_ORDINARY = /^(xstate\.(done|error)\.actor|mesh\.stop|hello|response|crash)/;
 
-const fail = xstate.assign(() => {
-  throw new Error('The script has asked for a crash.');
+/** Fails the step of a `crash` event. Only a stored actor is sent one with `how`. */
+const fail = xstate.enqueueActions(({ enqueue, event: { how }, self }) => {
+  if (how) enqueue.assign(({ context }) => (context.cart.items.push('spoilt'), {}));
+  if (how === 'context') enqueue.assign({ spoilt: Number.NaN });
+  else if (how === 'message') enqueue.sendTo(self, { type: 'crash' });
+  else
+    enqueue.assign(() => {
+      throw new Error('The script has asked for a crash.');
+    });
 });
 
 const GUARDS = {

@@ -43,6 +43,7 @@ const ACTS_BY_ITSELF = [
   'callFails',
   'callback',
   'callbackGreets',
+  'callbackListens',
   'callbackThrows',
   'callbackWatchesRef',
   'observableNow',

@@ -10,6 +10,7 @@ export interface ProcessListener {
 
 const FAILURE_REPORTS = new Set([
   'crash',
+  'rejection',
   'start_error',
   'shutdown_error',
   'set_aside',

@@ -113,6 +113,10 @@ function callbacks(world: World) {
       };
       return world.startJob('workUsesSystem', input, { tick });
     }),
+    callbackListens: fromCallback(({ input, self }) => {
+      const hear = (event) => world.record(input?.me, `hears ${show(event)}`);
+      return self._parent.on('*', hear).unsubscribe;
+    }),
     callbackWatchesRef: fromCallback(({ input, sendBack }) => {
       const next = () => world.isRestarting || sendBack({ type: 'changed' });
       return input?.ref?.subscribe({ next, error() {} }).unsubscribe;

@@ -5,6 +5,7 @@ import { Dice, type FeatureOptions } from './dice.ts';
 export const FIRST_WIDE_SEED = 1001;
 
 const LATER_FEATURES = [
+  'callbackListens',
   'candidates',
   'customLogic',
   'entityId',
