@@ -2,6 +2,7 @@
 import type { EventObject } from 'xstate';
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
+import type { IgnoredEvent } from '../delivery/ignored-events.ts';
 import { journalError } from './errors.ts';
 
 /** Options for `sendDurably`. */
@@ -75,6 +76,8 @@ export interface AwaitedEvent {
   admits?: (snapshot: unknown) => boolean;
   /** Called just before the step, with whether a transition will take the event. */
   onStep?: (isHandled: boolean, snapshot: unknown) => void;
+  /** Called after the step, if the machine had no transition for the event. */
+  onIgnored?(ignored: IgnoredEvent): void;
   resolve(receipt: DurableReceipt): void;
   reject(error: unknown): void;
 }

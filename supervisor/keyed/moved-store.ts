@@ -39,6 +39,7 @@ function storedChanges(changes: Changes, toStored: Translate): Changes {
     calls: map(changes.calls),
     fields: map(changes.fields),
     crashes: map(changes.crashes),
+    ignored: map(changes.ignored),
     failures: map(changes.failures),
     log: list(changes.log),
     states: map(changes.states),
