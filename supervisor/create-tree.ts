@@ -29,5 +29,5 @@ export function createTree(spec: TreeSpec, options: TreeOptions): Tree {
   const root = checkedTree(spec);
   checkNotKeyed(root, root.id);
   checkTreeOptions('createTree', options, OPTION_FIELDS);
-  return new DurableTree(root, options, FEATURES);
+  return new DurableTree(root, options, { ...FEATURES, isJournalOptional: true });
 }

@@ -1,12 +1,7 @@
 /** The default logger, which is also the fallback for a user's logger that fails. */
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
 import { plainText } from '../../machines/kernel/terminal-text.ts';
-import {
-  catchingRejection,
-  safeLogger,
-  type Caller,
-  type LevelLogger,
-} from '../../supervisor/callbacks.ts';
+import { catchingRejection, safeLogger, type LevelLogger } from '../../supervisor/callbacks.ts';
 import type { Logger } from '../../supervisor/index.ts';
 
 export const processLogger: Logger = ({ level, message: raw, details }) => {
@@ -17,13 +12,6 @@ export const processLogger: Logger = ({ level, message: raw, details }) => {
   if (level !== 'info') process.emitWarning(message, options);
   else console.log(...(Array.isArray(details) ? (details as unknown[]) : [message]));
 };
-
-/** For a callback outside a tree. Each function is warned about once. */
-export const callerOf = (owner: string, callback: unknown): Caller => ({
-  owner,
-  logger: processLogger,
-  scope: Object(callback) as object,
-});
 
 /** Wraps a user's logger. If it fails, the first error and the lost warnings become process warnings. */
 export function withFallback(given: Logger | LevelLogger, owner: string): Logger {

@@ -1,6 +1,6 @@
 /** The `calls` option of a child spec, and the promises that it can name. */
 import type { AnyActorLogic, ProvidedActor } from 'xstate';
-import { isUnawaited, type Caller } from '../callbacks.ts';
+import { synchronous } from '../callbacks.ts';
 import type { Backoff } from '../child-spec.ts';
 import type { ActorsOf } from '../typed-tree.types.ts';
 import { fromPromise } from '../xstate/five.ts';
@@ -81,20 +81,19 @@ export function promiseNamesIn(root: AnyActorLogic): string[] {
 
 /**
  * Applies a policy's rule to an error. A function such as `(error) => error.response.status` throws for a time-out.
- * Like a thenable, that counts as no answer.
+ * That counts as no answer. Throws a `TypeError` if the rule returns a thenable.
  */
 export function classify(
   policy: CallPolicy,
   option: 'isFinal' | 'retryAfterMs',
   error: unknown,
-  caller: Caller,
 ): unknown {
-  const rule = policy[option];
+  let result;
   try {
-    const result = rule?.(error);
-    return isUnawaited(option, rule, result, caller) ? undefined : result;
+    result = policy[option]?.(error);
   } catch {
     // The error is not of the kind that the rule looks for.
     return undefined;
   }
+  return synchronous(option, result);
 }

@@ -1,8 +1,6 @@
-/** Checks the options of a call, so that no event is sent outside the transaction that its caller meant. */
-import { nearest } from '../../machines/kernel/did-you-mean.ts';
-import type { Fields, FieldsOf } from '../../machines/kernel/unknown-keys.ts';
+/** Checks the options of a call, so that no event is sent without the ID or the transaction that its caller meant. */
+import { refuseUnknownKeys, type FieldsOf } from '../../machines/kernel/unknown-keys.ts';
 import type { AskOptions } from '../delivery/asks.ts';
-import type { UnknownFields } from '../unknown-fields.ts';
 import { eventRefused, type SendDurably } from './acknowledgements.ts';
 
 const OPTIONS = {
@@ -39,36 +37,25 @@ function runsSql(value: unknown): boolean {
   );
 }
 
-const isMeantAsClient = (field: string, value: unknown): boolean =>
-  runsSql(value) ||
-  (typeof value === 'object' && nearest(field, ['client']) !== undefined && value !== null);
+const CLIENT_HINT =
+  'To send an event in your transaction, call `sendDurably(path, event, { client })`.';
 
-const misplacedClient = (call: keyof typeof OPTIONS, path: string): Error =>
-  eventRefused(
-    path,
-    call === 'sendDurably' ? 'client_option_is_misnamed' : `${call}_cannot_use_a_client`,
-    'To send an event in your transaction, call `sendDurably(path, event, { client })`.',
+/** Throws `MESH_ERR_JOURNAL_EVENT_REFUSED` for options that the call would ignore. */
+export function checkCallOptions(call: keyof typeof OPTIONS, path: string, options: unknown): void {
+  if (options === undefined || options === null) return;
+  if (runsSql(options) || (call !== 'sendDurably' && Object(options).client !== undefined))
+    throw eventRefused(
+      path,
+      call === 'sendDurably' ? 'client_option_is_misnamed' : `${call}_cannot_use_a_client`,
+      CLIENT_HINT,
+    );
+  // `send` may be a callback, which gets further arguments.
+  if (typeof options !== 'object' && call !== 'send')
+    throw eventRefused(path, 'options_are_not_an_object', 'Pass an object, such as { id }.');
+
+  refuseUnknownKeys(options, OPTIONS[call], `option of ${call}`, (message) =>
+    eventRefused(path, 'an_option_is_unknown', 'Correct or remove the option.', message),
   );
-
-/** Throws `MESH_ERR_JOURNAL_EVENT_REFUSED` for a client that the call would ignore, and warns about other unknown options. */
-export function checkCallOptions(
-  call: keyof typeof OPTIONS,
-  path: string,
-  options: unknown,
-  unknownFields: UnknownFields,
-): void {
-  if (typeof options !== 'object' || options === null) return;
-  if (runsSql(options)) throw misplacedClient(call, path);
-  const allowed: Fields = OPTIONS[call];
-
-  for (const field in options) {
-    if (allowed[field]) continue;
-    const value = (options as Record<string, unknown>)[field];
-    if (value === undefined) continue;
-
-    if (field === 'client' || isMeantAsClient(field, value)) throw misplacedClient(call, path);
-    unknownFields.inOptions({ [field]: value }, allowed);
-  }
 }
 
 /** Throws `MESH_ERR_JOURNAL_EVENT_REFUSED` unless the client can run a statement on one connection. */

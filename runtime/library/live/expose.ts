@@ -10,13 +10,11 @@ import type {
 } from '../../../supervisor/index.ts';
 import { NOT_AWAITED } from '../../../supervisor/errors.ts';
 import { checkOptions } from '../../system/check-options.ts';
-import { treeParts } from '../storage/keyed/tree-parts.ts';
 import { liveError } from './errors.ts';
 import type { Options } from './handler.ts';
 import type * as Live from './live.types.ts';
 
-const OPTIONS = fields('user events view recheckMs version', {
-  allow: 'guard',
+const OPTIONS = fields('user events view recheckMs version allow', {
   presence: { graceMs: true },
 });
 
@@ -68,10 +66,7 @@ export function expose(given: unknown, supervisor: string, typed: unknown): Live
   const options = typed as Options;
   if (given instanceof Promise)
     throw liveError('MESH_ERR_LIVE_SETUP', `Cannot expose ${supervisor}: ${NOT_AWAITED}.`);
-  checkOptions('expose', options, OPTIONS, {
-    logger: tree?.cluster && treeParts.get(tree.cluster)?.logger,
-    refusal: (message) => liveError('MESH_ERR_LIVE_SETUP', message),
-  });
+  checkOptions('expose', options, OPTIONS, (message) => liveError('MESH_ERR_LIVE_SETUP', message));
   checkArguments(tree, supervisor, options);
 
   // Programs that expose nothing do not load the handler.

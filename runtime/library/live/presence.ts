@@ -77,7 +77,8 @@ export class Presence {
         .finally(() => (sweeping = undefined));
     };
     const timer = setInterval(sweep, Math.min(SWEEP_MS, graceMs)).unref();
-    void tree.ended.then(() => clearInterval(timer));
+    // Reading `tree.ended` would tell `startTree` that the program handles the end.
+    tree.monitor(tree.path, () => clearInterval(timer));
     sweep();
   }
 

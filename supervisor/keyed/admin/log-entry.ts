@@ -3,7 +3,7 @@ import type { AnyEventObject, EventObject } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { isHarmless, isSecretEvent, redactField } from '../../../machines/kernel/secret-fields.ts';
 import { SECRET, withoutCredentials, withoutPasswords } from '../../../machines/kernel/secrets.ts';
-import { isUnawaited } from '../../callbacks.ts';
+import { isThenable, notSynchronous } from '../../callbacks.ts';
 import { storedLabel } from '../../durable/state-label.ts';
 import type { OwnerScope } from '../commits.ts';
 import type { LoggedEvent } from '../keyed.types.ts';
@@ -19,7 +19,7 @@ const DEPTH_MAX = 50;
 /** A longer message is stored without its sender, which could push it over the size limit. */
 const SIGNED_CHARS_MAX = 1_000_000;
 
-export type EntryScope = Pick<OwnerScope, 'clock' | 'logger' | 'tree'>;
+export type EntryScope = Pick<OwnerScope, 'clock' | 'tree'>;
 
 export interface Step extends Omit<LoggedEvent, 'seq' | 'atMs' | 'event' | 'isCut'> {
   readonly event: AnyEventObject;
@@ -79,7 +79,7 @@ function withoutSecrets(value: unknown, budget: { left: number }, depth = 0): un
 function payloadOf(
   { log, path }: Kind,
   { event, sourceName = '' }: Step,
-  { logger, tree }: EntryScope,
+  { tree }: EntryScope,
 ): string | undefined {
   try {
     const { type, ...fields } = event;
@@ -90,7 +90,10 @@ function payloadOf(
 
     const copy = withoutSecrets({ type, ...fields }, { left: VALUES_MAX }) as AnyEventObject;
     const visible = log?.redact ? log.redact(copy) : copy;
-    if (isUnawaited('redact', log?.redact, visible, { owner: path, logger })) return undefined;
+    if (isThenable(visible)) {
+      tree.reportStrayError(path, 1, notSynchronous('redact', visible));
+      return undefined;
+    }
     const text = JSON.stringify({ type, ...visible });
     return text.length <= PAYLOAD_CHARS_MAX ? text : undefined;
   } catch {

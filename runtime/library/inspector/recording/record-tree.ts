@@ -40,7 +40,8 @@ export async function* recordTree(
   const { signal, title = tree.path, bytesMax = RECORDING_BYTES_MAX } = options;
   const writer = new LineWriter(tree);
   const ended = new AbortController();
-  void tree.ended.then(() => ended.abort());
+  // Reading `tree.ended` would tell `startTree` that the program handles the end.
+  tree.monitor(tree.path, () => ended.abort());
   const stopped = AbortSignal.any([ended.signal, ...(signal ? [signal] : [])]);
   let [bytes, lines] = [0, 0];
   const header: Header = {

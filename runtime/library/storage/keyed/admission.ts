@@ -24,7 +24,7 @@ interface RefusalOptions {
     readonly path: string;
     readonly problems?: readonly string[];
     /** `mesh` chooses its advice by this code. It is absent for actors that do not fit. */
-    readonly finding?: 'stranded' | 'orphans' | 'unkept';
+    readonly finding?: 'stranded' | 'orphans' | 'temporary';
   };
 }
 

@@ -10,7 +10,6 @@ import { fromPlainJson, toPlainJson } from '../../../../supervisor/durable/plain
 import { restoreClasses } from '../../../../supervisor/durable/stored-errors.ts';
 import { resumeOf, type ChildSpec } from '../../../../supervisor/child-spec.ts';
 import { codedCause } from '../../../../supervisor/exit-reason.ts';
-import { callerOf } from '../../../system/process-logger.ts';
 
 /** A running promise. It first takes effect outside, and its result reaches the actor later. */
 export interface Call extends Partial<CallAttempt> {
@@ -63,8 +62,7 @@ export function nextAttempt(call: Call, child: ChildSpec): Call | undefined {
 
   const result = resultIn(call);
   restoreClasses(result, { classes: resumeOf(child)?.errors });
-  const caller = callerOf(`the call ${call.name} of ${call.path}`, policy);
-  const isRetried = 'error' in result && !classify(policy, 'isFinal', result.error, caller);
+  const isRetried = 'error' in result && !classify(policy, 'isFinal', result.error);
   return isRetried ? { ...rest, attempt: attempt + 1 } : undefined;
 }
 
