@@ -322,9 +322,8 @@ const ROWS = [
   {
     names: ['KeyedOptions.fields'],
     expected: {
-      'promise thenable rejection': 'is stored, with 0 found, warns',
+      'promise thenable rejection exception': 'is stored, and the query fails',
       'array undefined': 'is stored, with 0 found',
-      exception: 'is stored, with 0 found, reports',
     },
     option: 'fields.size',
     value: 1,
@@ -333,7 +332,10 @@ const ROWS = [
         api.keyed({ id: 'room', logic: counter, fields: { size } }),
       );
       await tree.sendDurably('room/1', add, { until: 'applied' });
-      return `is stored, with ${(await tree.cluster.list('room', { where: { size: 1 } })).length} found`;
+      return await tree.cluster.list('room', { where: { size: 1 } }).then(
+        ({ length }) => `is stored, with ${length} found`,
+        () => 'is stored, and the query fails',
+      );
     },
   },
   {

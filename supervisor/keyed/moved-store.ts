@@ -172,6 +172,10 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
     total: (supervisor) => store.total(toStored(supervisor)),
     list: (supervisor, page) =>
       store.list(toStored(supervisor), { ...page, after: toStored(page.after) }).then(current),
+    async fieldIndex(...field) {
+      const index = await store.fieldIndex(...field);
+      return { ...index, path: index.path ? toCurrent(index.path) : null };
+    },
     entryTimes: (paths) => store.entryTimes(paths.map(toStored)).then(current),
     log: (path, page) => store.log(toStored(path), page),
     health: (paths) => store.health(paths.map(toStored)).then(current),
