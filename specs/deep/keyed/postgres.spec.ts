@@ -37,6 +37,7 @@ import { clusterOperationsSuite } from '../../compliance/cluster-operations.suit
 import { changesOf, clusterStoreSuite } from '../../compliance/cluster-store.suite.ts';
 import { fieldsAndLogSuite, loggedOrders } from '../../compliance/fields-and-log.suite.ts';
 import { orphansSuite } from '../../compliance/orphans.suite.ts';
+import { ignoredEventsSuite, sessionMachine } from '../../compliance/ignored-events.suite.ts';
 import { outcomesSuite, tillMachine } from '../../compliance/outcomes.suite.ts';
 import {
   add,
@@ -210,6 +211,8 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
 
   describe('openPostgresStore', () => clusterStoreSuite(open));
   describe('tree.cluster', () => clusterOperationsSuite((spec) => start({}, spec)));
+  describe('ignored events', () =>
+    ignoredEventsSuite(ORDER, () => start({}, shopOf({ logic: sessionMachine }))));
   describe('outcomes', () => outcomesSuite(ORDER, () => start({}, shopOf({ logic: tillMachine }))));
 
   it('move to a new release only after its trial', () => deployThrough(server.url));

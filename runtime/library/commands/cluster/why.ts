@@ -1,6 +1,6 @@
 /** `mesh cluster show --why`: how an actor got into its state, and what it waits for. */
 import { plainText } from '../../../../machines/kernel/terminal-text.ts';
-import type { CallView, LoggedEvent } from '../../../../supervisor/index.ts';
+import type { CallView, LoggedEvent, StoredActor } from '../../../../supervisor/index.ts';
 import { BATCH_MAX, SHOWN_MAX } from '../../../../supervisor/keyed/store.ts';
 import type { ClusterClient } from '../../storage/keyed/file-requests.ts';
 import { counted, duration } from '../output/format.ts';
@@ -26,6 +26,7 @@ export async function explainActor(cluster: ClusterClient, path: string) {
     timers = [],
     messages,
     lastCrash,
+    ignored = [],
     hasLog = false,
   } = await cluster.get(path);
   const refused: LoggedEvent[] = [];
@@ -37,7 +38,19 @@ export async function explainActor(cluster: ClusterClient, path: string) {
     if (isChange || entry.event.type === 'mesh.log.gap') break;
     if (entry.unhandled && refused.length < SHOWN_MAX) refused.unshift(entry);
   }
-  return { path, state, hasLog, enteredBy, refused, suspended, lastCrash, calls, timers, messages };
+  return {
+    path,
+    state,
+    hasLog,
+    enteredBy,
+    refused,
+    ignored,
+    suspended,
+    lastCrash,
+    calls,
+    timers,
+    messages,
+  };
 }
 
 const when = (atMs: number, nowMs = Date.now()): string =>
@@ -50,6 +63,15 @@ export function formatEvent({ event: { type, ...payload }, isCut }: LoggedEvent)
 
 const formatEntry = (entry: LoggedEvent): string =>
   `${formatEvent(entry)} from ${entry.from}${entry.id ? `, id ${entry.id}` : ''}, ${when(entry.atMs)}`;
+
+const formatIgnored = ({
+  type,
+  id,
+  state,
+  why,
+  atMs,
+}: NonNullable<StoredActor['ignored']>[number]): string =>
+  `Ignored: ${type}${id ? `, id ${id}` : ''}, in the state ${state}, ${when(atMs)}: ${why}`;
 
 function formatCall({ name, attempt, error, dueAtMs, hasFailed }: CallView): string {
   let progress = `attempt ${attempt} ${hasFailed ? 'was the last' : 'has begun'}`;
@@ -66,6 +88,11 @@ export function formatExplanation(actor: Awaited<ReturnType<typeof explainActor>
   const lines = [
     `${actor.path} is in the state ${actor.state}.`,
     `Entered by: ${enteredBy ? formatEntry(enteredBy) : unknown}`,
+    ...actor.ignored
+      .filter(
+        ({ type, id }) => !actor.refused.some((one) => one.event.type === type && one.id === id),
+      )
+      .map(formatIgnored),
     ...actor.refused.map((entry) => `Not applied: ${formatEntry(entry)}: ${entry.unhandled}`),
     suspended && `Suspended: ${suspended.reason} (${suspended.code})`,
     crash &&

@@ -13,6 +13,7 @@ import {
   RELEASED,
   idIn,
 } from '../../../../supervisor/keyed/admin/operations-store.ts';
+import { IGNORED_CHARS_MAX, IGNORED_ID } from '../../../../supervisor/keyed/ignored-list.ts';
 import { CRASH_ID } from '../../../../supervisor/keyed/admin/last-crash.ts';
 import { releasesIn } from '../../../../supervisor/keyed/records.ts';
 import {
@@ -270,6 +271,14 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         CRASH_ID,
         crash,
       );
+    }
+    for (const { path, text } of changes.ignored.values()) {
+      const renew =
+        'INSERT INTO mesh_id VALUES (?1, ?2, 0, 0, ?3) ON CONFLICT DO UPDATE SET at = ?3';
+      const prepend = `INSERT INTO mesh_outcome VALUES (?1 || '//' || ?2, ?1, ?2, ?3)
+        ON CONFLICT DO UPDATE SET outcome = substr(?3 || outcome, 1, ${IGNORED_CHARS_MAX})`;
+      run(renew, path, IGNORED_ID, clock.now());
+      run(prepend, path, IGNORED_ID, text);
     }
 
     if (changes.lifted.length > 0) lift(`path IN ${LIST}`, JSON.stringify(changes.lifted));

@@ -6,7 +6,7 @@ import type { LoggedLine, StoredActorView } from '../../views.types.ts';
 import { ChartFrame } from '../chart/chart-frame.tsx';
 import { Slider } from '../scrubber.tsx';
 
-export const PendingWork = ({ lastCrash, calls, timers, messages }: StoredActorView) => (
+export const PendingWork = ({ lastCrash, ignored, calls, timers, messages }: StoredActorView) => (
   <>
     {lastCrash && (
       <p class="hot breaks">
@@ -15,6 +15,12 @@ export const PendingWork = ({ lastCrash, calls, timers, messages }: StoredActorV
         : {lastCrash.error}
       </p>
     )}
+    {ignored?.map(({ type, id, state, why, atMs }, index) => (
+      <p key={index} class="breaks">
+        Ignored {ago(atMs, now.value)}: <code>{type}</code>
+        {id && `, id ${id}`}, in the state <code>{state}</code>: <span class="hot">{why}</span>
+      </p>
+    ))}
     {calls?.map(({ key, name, attempt, error, dueAtMs }) => (
       <p key={key}>
         Call: <code>{name}</code>, {counted(attempt, 'attempt')}
