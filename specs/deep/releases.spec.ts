@@ -1,8 +1,8 @@
 /** A changed machine is right for its stored actors. `specs/simulation/releases/README.md` has the rules. */
 import { describe, expect, it } from 'vitest';
-import { failuresOf } from '../simulation/releases/check.ts';
+import { check, failuresOf } from '../simulation/releases/check.ts';
 import { LOCAL_MODES } from '../simulation/releases/deployment.ts';
-import { FIRST_WIDE_SEED } from '../simulation/releases/grammar/plan.ts';
+import { FIRST_WIDE_SEED, planOf, programOf } from '../simulation/releases/grammar/plan.ts';
 import { usePostgres } from '../simulation/xstate/postgres-storage.ts';
 import { needs } from '../support/needs.ts';
 import { repetitions } from '../support/repetitions.ts';
@@ -10,6 +10,7 @@ import { seedsFrom } from '../support/seed-ranges.ts';
 
 /** The quick specs use lower seeds. */
 const FIRST_SEED = 4;
+const FALSE_ALARMS_PER_100_MAX = 2;
 
 describe('a generated release', () => {
   it.each([
@@ -17,6 +18,18 @@ describe('a generated release', () => {
     ...seedsFrom(FIRST_WIDE_SEED, repetitions(10, 1_400)),
   ])('breaks no rule: seed %i', async (seed) => {
     expect(await failuresOf(seed, LOCAL_MODES)).toEqual([]);
+  });
+
+  it('is rarely refused if it is harmless', async () => {
+    const alarms = [];
+    for (let seed = FIRST_WIDE_SEED, harmless = 0; harmless < 100; seed++) {
+      const plan = { ...planOf(seed), rollsBack: false };
+      if (plan.rule !== 'upgrade') continue;
+      const { isHarmless, falseAlarm } = await check(programOf(plan, true), 'durable');
+      if (isHarmless) harmless++;
+      if (falseAlarm) alarms.push(`Seed ${seed}: ${falseAlarm}`);
+    }
+    expect(alarms.length, alarms.join('\n')).toBeLessThanOrEqual(FALSE_ALARMS_PER_100_MAX);
   });
 
   it('breaks no rule in PostgreSQL', needs('postgres'), async () => {

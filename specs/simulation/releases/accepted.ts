@@ -1,4 +1,4 @@
-/** The differences that the rules allow without a report. This list may only shrink. */
+/** The differences that the rules allow without a refusal. This list may only shrink. */
 export const ACCEPTED = {
   namedDelay: 'A running timer keeps its due time if the value of its named delay changes.',
   runningInput: 'A running call keeps its input, because it may have been sent with its key.',

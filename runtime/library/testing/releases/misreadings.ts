@@ -32,6 +32,7 @@ import {
   shapeChange,
   shapeOf,
   type Shape,
+  type ShapeChange,
 } from './context-shape.ts';
 import {
   childMachinesOf,
@@ -95,10 +96,18 @@ export interface CheckedRecord {
   readonly validated: readonly string[] | undefined;
 }
 
+/** What is known of a machine's old release. */
+interface Predecessor extends MachineTraits {
+  /** Undefined unless both shapes are known. */
+  readonly change: ShapeChange | undefined;
+}
+
 export class Misreadings {
   readonly #old: Partial<OldChart>;
   readonly #top: AnyStateMachine;
   readonly #handlers: ChildHandlers;
+  /** By the names of the actors that lead to a machine, and its ID. */
+  readonly #predecessors = new Map<string, Predecessor>();
 
   constructor(old: Partial<OldChart>, top: AnyStateMachine) {
     this.#old = old;
@@ -112,15 +121,27 @@ export class Misreadings {
       yield `${loss}. Raise \`version\`, and make that change in \`migrate\``;
 
     for (const one of record.machines) {
-      const old = this.#oldTraits(one);
+      const old = this.#predecessorOf(one);
       const found = [...this.#inContext(one, old, record), ...this.#inWork(one, old, record)];
       for (const what of found) yield `machine ${one.machine.id}: ${what}`;
     }
   }
 
-  #oldTraits({ machine, actors }: FittedMachine): MachineTraits | undefined {
-    const { traits, shapes } = this.#old;
+  #predecessorOf({ machine, actors }: FittedMachine): Predecessor {
     const name = actors.join(' > ');
+    const key = `${name} ${machine.id}`;
+    let known = this.#predecessors.get(key);
+    if (!known) {
+      const old = this.#oldTraits(name, machine) ?? { version: machine.version };
+      const { shape } = ownTraits(machine);
+      known = { ...old, change: old.shape && shape && shapeChange(old.shape, shape) };
+      this.#predecessors.set(key, known);
+    }
+    return known;
+  }
+
+  #oldTraits(name: string, machine: AnyStateMachine): MachineTraits | undefined {
+    const { traits, shapes } = this.#old;
     if (!traits) {
       // 0.6.0 stored only shapes, by machine ID.
       const namesakes = familyOf(this.#top).filter(({ id }) => id === machine.id);
@@ -132,27 +153,26 @@ export class Misreadings {
     return traits[name] ?? traits[current];
   }
 
-  *#inContext(one: FittedMachine, old: MachineTraits | undefined, record: CheckedRecord) {
+  *#inContext(one: FittedMachine, old: Predecessor, record: CheckedRecord) {
     const { machine, before, migrated, after, actors } = one;
     const { context: fitted = {} } = after;
     const now = ownTraits(machine);
     const isStored = !record.validated;
 
-    if (old?.schema !== now.schema && (record.validated?.includes(machine.id) ?? true)) {
+    if (old.schema !== now.schema && (record.validated?.includes(machine.id) ?? true)) {
       const { problem } = conformed(machine, fitted);
       if (problem)
         yield `${problem}. Correct the schema, or raise \`version\` and convert the context in \`migrate\``;
     }
-    if (actors.length > 0 && old && old.version !== now.version && record.isSameVersion)
+    if (actors.length > 0 && old.version !== now.version && record.isSameVersion)
       yield `its \`version\` has changed, but only that of ${this.#top.id} counts. Raise that one too`;
 
-    if (old?.shape && isEqual(old.shape, now.shape)) return;
+    if (old.change && Object.values(old.change).flat().length === 0) return;
     const own = ownInitialContext(one, record);
     const initial = own ?? neutralContext(machine);
     const change =
-      old?.shape && now.shape
-        ? shapeChange(old.shape, now.shape)
-        : shapeChange(guessedShape(before.context ?? {}), guessedShape(initial ?? fitted));
+      old.change ??
+      shapeChange(guessedShape(before.context ?? {}), guessedShape(initial ?? fitted));
     const contexts = {
       migrated: migrated?.context ?? {},
       fitted,
@@ -170,11 +190,11 @@ export class Misreadings {
     const lacking = change.added.filter(
       (name) => initial?.[name] !== undefined && !(name in fitted),
     );
-    if (lacking.length > 0 || (!initial && old?.context && old.context !== now.context))
+    if (lacking.length > 0 || (!initial && old.context && old.context !== now.context))
       yield `its \`context\` function needs more input than is stored, so it gets no new fields. Raise \`version\`, and set them in \`migrate\``;
   }
 
-  *#inWork(one: FittedMachine, old: MachineTraits | undefined, record: CheckedRecord) {
+  *#inWork(one: FittedMachine, old: Predecessor, record: CheckedRecord) {
     const { machine, after, actors } = one;
     if (after.status !== 'active') return;
     yield* lostHandlers(one, record.fitted, this.#handlers[actors.join(' > ')]);
@@ -186,7 +206,7 @@ export class Misreadings {
     // Only a record of 0.6.0 is current although the guards have changed.
     const state =
       record.isCurrent &&
-      old?.guards !== ownTraits(machine).guards &&
+      old.guards !== ownTraits(machine).guards &&
       restlessState(machine, after.value, after.context);
     if (state) yield `stored actors would not take the \`always\` of ${state}. Raise \`version\``;
   }
