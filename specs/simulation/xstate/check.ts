@@ -1,5 +1,5 @@
 /** Checks one seed: compares its program in each mode, and finds the cause of each difference. */
-import { causeInMessages, causeInProgram, type Layer } from './diagnosis.ts';
+import { causeInProgram, type Layer } from './diagnosis.ts';
 import { comparerOf, type Difference, type Outcome } from './difference.ts';
 import type { FeatureOptions } from './grammar/dice.ts';
 import { featuresOf, generate, textOf, type Program } from './grammar/program.ts';
@@ -13,21 +13,25 @@ export interface Finding {
   /** Undefined if the cause is not in `known-causes.ts`. */
   readonly cause: string | undefined;
   readonly difference: Difference;
-  /** The shrunk program. It is missing if a message of the tree has named the cause. */
-  readonly text?: string;
-  readonly features?: readonly string[];
+  /** The shrunk program. */
+  readonly text: string;
+  readonly features: readonly string[];
 }
 
 export interface SeedResult {
   readonly outcomes: ReadonlyMap<ModeName, Outcome>;
   readonly findings: readonly Finding[];
-  /** The warnings of the modes that equal XState. */
-  readonly needless: ReadonlyMap<ModeName, readonly string[]>;
 }
 
 /** The manual says that a stored actor refuses what these features make. */
 const UNSTORABLE_FEATURES = [
   ...UNSTORABLE_VALUES,
+  'getter',
+  'mutateField',
+  'mutateInAction',
+  'mutateRow',
+  'refOn',
+  'refSubscribe',
   'promiseOfInstance',
   'callbackOfInstance',
   'spawnInline',
@@ -44,10 +48,10 @@ export function programFor(seed: number, name: ModeName, features: FeatureOption
   });
 }
 
-function comparerFor(program: Program, onEqual?: (warnings: readonly string[]) => void) {
+function comparerFor(program: Program) {
   const features = featuresOf(program);
   const mayBeRefused = UNSTORABLE_FEATURES.some((feature) => features.has(feature));
-  return comparerOf(textOf(program), { mayBeRefused, onEqual });
+  return comparerOf(textOf(program), { mayBeRefused });
 }
 
 /** Groups the modes that have the same program for each seed. */
@@ -61,14 +65,12 @@ async function compareSeed(
   features: FeatureOptions = {},
 ) {
   const outcomes = new Map<ModeName, Outcome>();
-  const needless = new Map<ModeName, readonly string[]>();
   for (const sameModes of modesByProgram(modes)) {
-    let mode: ModeName;
     const program = programFor(seed, sameModes[0], features);
-    const compareIn = comparerFor(program, (warnings) => needless.set(mode, warnings));
-    for (mode of sameModes) outcomes.set(mode, await compareIn(MODES[mode]));
+    const compareIn = comparerFor(program);
+    for (const mode of sameModes) outcomes.set(mode, await compareIn(MODES[mode]));
   }
-  return { outcomes, needless };
+  return outcomes;
 }
 
 /** Tries the program in simpler versions of the mode. A difference that none of them shows needs a restore. */
@@ -84,7 +86,6 @@ async function layerOf(program: Program, mode: Mode): Promise<Layer> {
   return mode.kind === 'keyed' && (await differsAs('keyed')) ? 'keyed' : 'restored';
 }
 
-/** Shrinks the program, without letting it drift to a difference that a message explains. */
 async function shrinkTo(program: Program, mode: ModeName, original: Difference) {
   let smallest = original;
   const { script } = program;
@@ -92,7 +93,7 @@ async function shrinkTo(program: Program, mode: ModeName, original: Difference) 
 
   await shrink(program, async () => {
     const outcome = await comparerFor(program)(MODES[mode]);
-    if (!needsCause(outcome) || causeInMessages(outcome, MODES[mode])) return false;
+    if (!needsCause(outcome)) return false;
     smallest = outcome;
     return true;
   });
@@ -100,9 +101,6 @@ async function shrinkTo(program: Program, mode: ModeName, original: Difference) 
 }
 
 async function explain(program: Program, mode: ModeName, original: Difference) {
-  const named = causeInMessages(original, MODES[mode]);
-  if (named) return { cause: named, difference: original };
-
   const difference = await shrinkTo(program, mode, original);
   const text = textOf(program);
   const features = featuresOf(program);
@@ -121,7 +119,7 @@ export async function checkSeed(
   modes: readonly ModeName[],
   features: FeatureOptions = {},
 ): Promise<SeedResult> {
-  const { outcomes, needless } = await compareSeed(seed, modes, features);
+  const outcomes = await compareSeed(seed, modes, features);
 
   // The first mode that shows a difference stands for all that show the same one.
   const findings = new Map<string, Finding>();
@@ -136,7 +134,7 @@ export async function checkSeed(
     });
   }
 
-  return { outcomes, needless, findings: [...findings.values()] };
+  return { outcomes, findings: [...findings.values()] };
 }
 
 export function findingText({ seed, mode, cause, difference, text, features }: Finding): string {
@@ -146,6 +144,7 @@ export function findingText({ seed, mode, cause, difference, text, features }: F
     `  XState: ${expected}`,
     `  tree:   ${actual}`,
     ...warnings.map((warning) => `  logged: ${warning}`),
-    ...(text ? [`  features: ${features.join(', ')}`, text] : []),
+    `  features: ${features.join(', ')}`,
+    text,
   ].join('\n');
 }

@@ -1,6 +1,5 @@
 /** `npm run sim -- --xstate`: checks a range of seeds, and prints what differs. */
 import { checkSeed, findingText, type Finding } from './check.ts';
-import { causesIn } from './diagnosis.ts';
 import { KINDS, type Outcome } from './difference.ts';
 import { allFeatures } from './grammar/program.ts';
 import { LOCAL_MODES, MODE_NAMES, type ModeName } from './modes.ts';
@@ -30,21 +29,12 @@ export function namesIn<Name extends string>(list: string | undefined, valid: re
 class Summary {
   readonly #byMode: Record<string, Record<string, number>> = {};
   readonly #byCause: Record<string, { programs: number; 'first seed': number }> = {};
-  readonly #needless: Record<string, Record<string, number>> = {};
   readonly #byFeature = new Map(allFeatures().map((feature) => [feature, 0]));
 
   addOutcome(mode: ModeName, outcome: Outcome): void {
-    const columns = ['equal', 'needless', ...KINDS, 'invalid'];
+    const columns = ['equal', ...KINDS, 'invalid'];
     this.#byMode[mode] ??= Object.fromEntries(columns.map((column) => [column, 0]));
     this.#byMode[mode][typeof outcome === 'string' ? outcome : outcome.kind]++;
-  }
-
-  /** A program that equals XState has been warned. A mode that does not restore may need the warning later. */
-  addNeedless(mode: ModeName, warnings: readonly string[]): void {
-    const causes = causesIn(warnings);
-    if (causes.length > 0) this.#byMode[mode].needless++;
-    for (const cause of causes)
-      (this.#needless[cause] ??= {})[mode] = (this.#needless[cause][mode] ?? 0) + 1;
   }
 
   addFindings(seed: number, findings: readonly Finding[]): void {
@@ -63,8 +53,6 @@ class Summary {
     print(`Programs that reach each feature: ${counts.join(', ')}`);
     console.table(this.#byCause);
     console.table(this.#byMode);
-    print('Warnings in programs that equal XState:');
-    console.table(this.#needless);
   }
 }
 
@@ -85,10 +73,9 @@ export async function runXStateSeeds(options: CommandOptions): Promise<number> {
 
   for (; runs < options.seeds && performance.now() < endMs; runs++) {
     const seed = options.firstSeed + runs;
-    const { outcomes, findings, needless } = await checkSeed(seed, modes, features);
+    const { outcomes, findings } = await checkSeed(seed, modes, features);
 
     for (const [mode, outcome] of outcomes) summary.addOutcome(mode, outcome);
-    for (const [mode, warnings] of needless) summary.addNeedless(mode, warnings);
     summary.addFindings(seed, findings);
     summary.addFeatures(await reachedInSeed(seed, modes, features));
 

@@ -11,12 +11,11 @@ import {
 } from './trace.ts';
 
 /**
- * - `silent`: the tree has logged nothing.
- * - `warned`: the tree has logged a warning, which may be about something else.
+ * - `differs`: a fact has another value, whatever the tree has logged.
  * - `failed`: only the actor in the tree fails.
- * - `refused`: it fails because the program has a value that cannot be stored, as documented.
+ * - `refused`: its step fails because the program does what cannot be stored, as documented.
  */
-export const KINDS = ['silent', 'warned', 'failed', 'refused'] as const;
+export const KINDS = ['differs', 'failed', 'refused'] as const;
 
 export interface Difference {
   readonly kind: (typeof KINDS)[number];
@@ -61,7 +60,7 @@ function compareStep(
   actual: Observation,
   mode: Mode,
 ): Omit<Difference, 'step' | 'warnings'> | undefined {
-  const kind = actual.warnings.length > 0 ? 'warned' : 'silent';
+  const kind = 'differs';
   if (expected.failure !== undefined) {
     if (actual.failure !== undefined) return undefined;
     return { kind, fact: 'failure', expected: expected.failure, actual: ABSENT };
@@ -97,7 +96,7 @@ export type Outcome = Difference | 'equal' | 'invalid';
 /** Returns a function that compares the program in any mode. XState runs the program only once. */
 export function comparerOf(
   text: string,
-  { mayBeRefused = false, onEqual = (_warnings: readonly string[]): unknown => undefined } = {},
+  { mayBeRefused = false } = {},
 ): (mode: Mode) => Promise<Outcome> {
   const references = new Map<string, Trace | undefined>();
   async function reference(options: PlayOptions) {
@@ -113,14 +112,13 @@ export function comparerOf(
 
     const actual = await traceInTree(text, mode);
     const difference = firstDifference(expected, actual, mode);
-    const equal = () => (onEqual(actual.at(-1).warnings), 'equal' as const);
-    if (!difference) return equal();
+    if (!difference) return 'equal';
     if (mayBeRefused && difference.kind === 'failed' && isRefusal(difference.actual))
       return { ...difference, kind: 'refused' };
 
     // Events that are sent together may also arrive one by one.
     const spaced = await reference({ ...options, isSpaced: true });
-    return spaced && !firstDifference(spaced, actual, mode) ? equal() : difference;
+    return spaced && !firstDifference(spaced, actual, mode) ? 'equal' : difference;
   };
 }
 

@@ -17,7 +17,8 @@ export function stateFacts(snapshot: AnyMachineSnapshot, address: string): Facts
 
   facts[`${address} value`] = show(value);
   for (const [key, field] of Object.entries(context))
-    if (field !== undefined) facts[`${address} context.${key}`] = show(field);
+    // A session ID is opaque. `isSameSession` shows whether it lasts.
+    if (field !== undefined && key !== 'session') facts[`${address} context.${key}`] = show(field);
 
   // A response from the peer may arrive just before or after the machine finishes.
   if (status === 'done') delete facts[`${address} context.responses`];

@@ -30,6 +30,8 @@ export interface LoadedProgram {
   /** Undefined if the program sends no request to the second actor. */
   readonly peer: xstate.AnyStateMachine | undefined;
   readonly hasCalls: boolean;
+  /** The program's own error classes, if it uses any. */
+  readonly errors: readonly (typeof Declined)[] | undefined;
   readonly script: readonly Step[];
 }
 
@@ -185,5 +187,6 @@ export function evaluate(text: string, world: World, bindings: Bindings): Loaded
 
   const peer = text.includes('sendTo(peer') ? peerMachine(bindings) : undefined;
   const hasCalls = CALL_KINDS.some((kind) => text.includes(`'${kind}'`));
-  return { main, peer, hasCalls, script };
+  const errors = text.includes('new Declined') ? [Declined] : undefined;
+  return { main, peer, hasCalls, errors, script };
 }

@@ -58,7 +58,7 @@ const WITH_KILLS = {
   isKilledInSteps: true,
   features: {
     with: ['kill'],
-    // A kill may also lose a message that is not plain data, and only single events are repeated.
+    // A refusal would end the run, and only single events are repeated.
     without: [...LOST_IN_A_KILL, ...ACTS_BY_ITSELF, ...UNSTORABLE_VALUES, 'ask', 'burst'],
   },
 };
@@ -100,8 +100,3 @@ export const MODE_NAMES = Object.keys(MODES) as ModeName[];
 export const LOCAL_MODES = MODE_NAMES.filter((name) => !('isInPostgres' in MODES[name]));
 
 export const isStored = ({ kind }: Mode): boolean => kind === 'durable' || kind === 'keyed';
-
-/** Whether the actor may be loaded from its record. */
-export const restores = (mode: Mode): boolean =>
-  mode.kind === 'keyed' ||
-  (mode.kind === 'durable' && Boolean(mode.restarts || mode.crashes || mode.isKilledInSteps));

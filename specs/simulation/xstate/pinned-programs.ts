@@ -1,6 +1,7 @@
 /**
  * A small program for each cause of a difference, past or present. While its cause is in
- * `known-causes.ts`, the program must differ from XState in its mode. Afterwards, it must not.
+ * `known-causes.ts`, the program must differ from XState in its mode. Afterwards, it must not, unless
+ * it is refused.
  */
 import type { ModeName } from './modes.ts';
 
@@ -14,6 +15,10 @@ interface PinnedProgram {
   /** Whether higher-order logic wraps each machine. */
   readonly isWrapped?: boolean;
   readonly script: string;
+  /** The accepted cause of which this is another example. */
+  readonly cause?: string;
+  /** What the error says, if the tree refuses the program. */
+  readonly refusal?: RegExp;
 }
 
 const A = "{ send: [{ type: 'a' }] }";
@@ -109,6 +114,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     script: '{ wait: 30 }',
   },
   'change-in-place': {
+    refusal: /without `assign`/,
     mode: 'durable',
     main: "on: { a: { actions: [({ context }) => { context.n++; }, seen('a')] } }",
     script: A,
@@ -156,6 +162,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     script: A,
   },
   'action-throws-late': {
+    cause: 'effect-is-not-seen-yet',
     mode: 'durable',
     child: `
       on: { a: { actions: [() => { throw new Error('failed'); }, sendParent({ type: 'up' })] } }`,
@@ -165,6 +172,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     script: A,
   },
   'ref-send-comes-late': {
+    cause: 'effect-is-not-seen-yet',
     mode: 'durable',
     main: `
       on: {
@@ -180,6 +188,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     script: A,
   },
   'work-starts-late': {
+    cause: 'work-sees-later-state',
     mode: 'durable',
     child: "entry: sendParent({ type: 'up' })",
     main: `
@@ -196,6 +205,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     script: A,
   },
   'ref-send-to-stopped-child': {
+    cause: 'effect-is-not-seen-yet',
     mode: 'durable',
     main: `
       entry: ${spawnRef('callback')},
@@ -210,6 +220,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     script: A,
   },
   'last-step-is-not-stored': {
+    refusal: /output\.average/,
     mode: 'keyed',
     main: `
       initial: 'open',
@@ -228,6 +239,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     script: '',
   },
   'frozen-part': {
+    refusal: /freezes the items/,
     mode: 'parts',
     main: `
       after: {
@@ -295,6 +307,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     script: '',
   },
   'listener-is-lost': {
+    refusal: /a child with a listener/,
     mode: 'restored',
     child: "on: { a: { actions: emit({ type: 'notified' }) } }",
     main: `
@@ -313,6 +326,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
     script: A,
   },
   'getter-becomes-a-value': {
+    refusal: /the getter size/,
     mode: 'restored',
     main: `
       entry: assign({ cart: () => ({ items: [], get size() { return this.items.length; } }) }),
@@ -442,7 +456,7 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
           return ref;
         },
       }),
-      on: { a: { actions: forwardTo('k') } }`,
+      on: { a: { actions: forwardTo('k') }, 'mesh.resume': { actions: () => {} } }`,
     script: A,
   },
   'self-send-survives-a-crash': {

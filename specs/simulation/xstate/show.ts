@@ -44,6 +44,6 @@ export function showError(error): string {
   return withoutIds(chain.join(' <- '));
 }
 
-/** Whether the text of an error says that a value cannot be stored. */
+/** Whether the text of an error says that a value or a change cannot be stored. */
 export const isRefusal = (error: string): boolean =>
-  /UNSERIALISABLE|LETTER_INVALID|plain data/.test(error);
+  /UNSERIALISABLE|LETTER_INVALID|CONTEXT_CHANGED|plain data|freezes the items/.test(error);
