@@ -104,7 +104,8 @@ const exposing = (optionsWith) => async (callback) => {
   const base = { user: () => 'ann', events: { add: z.object({}) }, view: (context) => context };
   const handler = api.expose(tree, 'room', { ...base, ...optionsWith(callback) });
   const statusOf = async (init) => {
-    const response = await handler(new Request('http://localhost/1', init)).catch(() => undefined);
+    const request = new Request('http://localhost', init);
+    const response = await handler.handle(request, { key: '1' }).catch(() => undefined);
     await response?.body?.cancel();
     return response?.status ?? 500;
   };
@@ -203,7 +204,8 @@ const ROWS = [
     names: ['ExposeOptions.allow'],
     expected: {
       'promise thenable rejection': 'GET 503, POST 500, warns',
-      'array undefined': 'GET 403, POST 403',
+      array: 'GET 403, POST 403, warns',
+      undefined: 'GET 403, POST 403',
       exception: 'GET 503, POST 500, reports',
     },
     option: 'allow',
@@ -213,8 +215,7 @@ const ROWS = [
   {
     names: ['ExposeOptions.user'],
     expected: {
-      'promise thenable undefined': 'GET 403, POST 403',
-      array: 'GET 200, POST 200',
+      'promise thenable array undefined': 'GET 403, POST 403',
       'exception rejection': 'GET 500, POST 500, reports',
     },
     value: null,
@@ -860,14 +861,6 @@ describe.each(['allow', 'user'])('%s of expose', (option) => {
   ])('refuses a request for which it returns %s', async (_, callback) => {
     expect(await exposing((given) => ({ [option]: given }))(callback)).toBe('GET 403, POST 403');
   });
-});
-
-it.each([
-  [new Set(), 'GET 403, POST 403'],
-  [new Map(), 'GET 403, POST 403'],
-  [new Set(['admin']), 'GET 200, POST 200'],
-])('`allow` takes %o like a list', async (found, outcome) => {
-  expect(await exposing((allow) => ({ allow }))(() => found)).toBe(outcome);
 });
 
 it('has a row for every callback in the exported types', () => {
