@@ -32,35 +32,42 @@ export function newKey({ supervisor, durable }: Child, cell: Cell): string {
 
 const cellIn = ({ self }: AnyActorScope): Cell => internals(self)[CELL] as Cell;
 
-/** Returns the logic for a promise of the child's next or current incarnation. */
+/** Keeps a key in the promise's snapshot. `keyFor` gets true for a snapshot from before 0.7.0, which has none. */
+export const withKey = (
+  promise: AnyActorLogic,
+  keyFor: (cell: Cell, isRestored: boolean) => string,
+  firstAttempt = 1,
+): AnyActorLogic => ({
+  ...promise,
+  getInitialSnapshot: (scope, input) => ({
+    ...promise.getInitialSnapshot(scope, input),
+    call: { key: keyFor(cellIn(scope), false), attempt: firstAttempt },
+  }),
+  restoreSnapshot: (stored: CallSnapshot, scope) => {
+    if (stored.status !== 'active') return stored;
+    const call = stored.call ?? { key: keyFor(cellIn(scope), true), attempt: 1 };
+    return { ...stored, call: nextAttempt(call) };
+  },
+});
+
+/** Returns the logic for a promise of the child's current incarnation. */
 export function withStoredKey(
   promise: AnyActorLogic,
   child: Child,
-  durable: DurableActor,
+  { life, commit }: DurableActor,
 ): AnyActorLogic {
-  const isPostponed = durable.life.postponesPromises;
-
-  return {
-    ...promise,
-    getInitialSnapshot: (scope, input) => ({
-      ...promise.getInitialSnapshot(scope, input),
-      call: { key: newKey(child, cellIn(scope)), attempt: isPostponed ? 0 : 1 },
-    }),
-    restoreSnapshot: (stored: CallSnapshot, scope) => {
-      if (stored.status !== 'active') return stored;
-      if (stored.call) return { ...stored, call: nextAttempt(stored.call) };
-
-      // The record is older than 0.7.0. The commit before the promise's start stores its key.
-      durable.commit.markDirty().isChanged = true;
-      return { ...stored, call: { key: newKey(child, cellIn(scope)), attempt: 1 } };
-    },
-    ...(isPostponed && {
-      // If its machine has already stopped it, no later incarnation will run it.
-      start: (snapshot: Snapshot<unknown>, scope: AnyActorScope) => {
-        if (processingStatusOf(scope.self) !== RUNNING) promise.start?.(snapshot, scope);
-      },
-    }),
+  const keyFor = (cell: Cell, isRestored: boolean): string => {
+    // The commit before the promise's start must store the key, although no step has changed the record.
+    if (isRestored) commit.markDirty().isChanged = true;
+    return newKey(child, cell);
   };
+  if (!life.postponesPromises) return withKey(promise, keyFor);
+
+  // The next incarnation starts the promise, unless its machine has already stopped it.
+  const start = (snapshot: Snapshot<unknown>, scope: AnyActorScope): void => {
+    if (processingStatusOf(scope.self) !== RUNNING) promise.start?.(snapshot, scope);
+  };
+  return { ...withKey(promise, keyFor, 0), start };
 }
 
 /** Like `withStoredKey`, for any logic that is the stored actor itself. Nothing else defers its start. */

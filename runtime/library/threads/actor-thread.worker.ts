@@ -7,6 +7,8 @@ import { parentPort, workerData } from 'node:worker_threads';
 import type { AnyActorLogic, EventObject, Snapshot } from 'xstate';
 import { resumeChildren } from '../../../supervisor/xstate/child-machines.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
+import { isPromiseLogic } from '../../../supervisor/calls/call-policy.ts';
+import { withKey } from '../../../supervisor/calls/stored-promise.ts';
 import { RESUME_COMMAND, STOP_COMMAND } from '../../../supervisor/delivery/commands.ts';
 import { Fifo } from '../../../supervisor/delivery/fifo.ts';
 import { RunQueue } from '../../../supervisor/delivery/run-queue.ts';
@@ -18,7 +20,7 @@ import type { ExitReason, Logger, ThreadSnapshot } from '../../../supervisor/ind
 import { assertClonable } from '../../../supervisor/threads/thread-logic.ts';
 import { loadPlans } from '../../../supervisor/plans/self-test.ts';
 import { ActorHost } from '../../../supervisor/xstate/adapter.ts';
-import { ParentPort, declares, isMachine } from '../../../supervisor/xstate/shape.ts';
+import { ParentPort, declares, internals, isMachine } from '../../../supervisor/xstate/shape.ts';
 import { detailedChartOf } from '../charts/action-text.ts';
 import { transitionIdOf, type Chart } from '../charts/chart.ts';
 import { nodeAttribution } from '../../system/attribution.node.ts';
@@ -132,8 +134,13 @@ function snapshotOf({ actor }: Cell): ThreadSnapshot {
   };
 }
 
+/** A promise keeps its idempotency key in its snapshot, which a durable actor stores. */
+const withOwnKey = (logic: AnyActorLogic): AnyActorLogic =>
+  isPromiseLogic(logic) ? withKey(logic, () => crypto.randomUUID()) : logic;
+
 const owner: CellOwner = {
   path,
+  constructed: ({ actor }) => void (internals(actor).logic = withOwnKey(internals(actor).logic)),
   cellExited: (at, reason) => {
     // Discard unread events. The main thread derives them from the BEGUN counter.
     while (at.take());
@@ -192,7 +199,8 @@ function begin(logic: AnyActorLogic, snapshot: Snapshot<unknown> | undefined): v
   const parent = new ParentPort('', path.slice(0, path.lastIndexOf('/')), host.system);
   const id = path.slice(path.lastIndexOf('/') + 1);
   if (isMachine(logic)) show = { chart: detailedChartOf(logic), taken: [], event: 'xstate.init' };
-  cell = host.spawn(owner, incarnation, parent, logic, { id, input: order.input, snapshot });
+  const options = { id, input: order.input, snapshot };
+  cell = host.spawn(owner, incarnation, parent, withOwnKey(logic), options);
   if (cell.exit?.type === 'error') return;
   cell.actor?.on('*', (event) => notify({ type: 'event.emitted', event }));
   // The error arrives as the cell's exit. Without this handler, XState would throw it globally.

@@ -69,14 +69,9 @@ describe.each(['plain', 'durable', 'keyed'])('a call of a %s actor', (kind) => {
   });
 });
 
-describe.each(['plain', 'durable', 'keyed'])('a call of a %s actor that never starts', (kind) => {
-  async function start(logic, charge = {}) {
-    const skips = [];
-    const logger = ({ message }) => void (message.includes('never started') && skips.push(message));
-    return Object.assign(await startBilling(kind, { logic, calls: { charge } }, { logger }), {
-      skips,
-    });
-  }
+describe.each(['plain', 'durable', 'keyed'])('a call that a %s actor stops at once', (kind) => {
+  const start = (logic, charge = {}) =>
+    startBilling(kind, { logic, calls: { charge } }, { logger: () => {} });
 
   function stoppedAtOnce(cancel) {
     const { attempts, logic: leg } = billing(hang);
@@ -99,25 +94,26 @@ describe.each(['plain', 'durable', 'keyed'])('a call of a %s actor that never st
     return { attempts, logic };
   }
 
-  it('causes one warning if the step that creates it also stops it', async () => {
+  it('is started and aborted, as in XState', async () => {
     const { attempts, logic } = stoppedAtOnce({ target: 'over' });
     await using tree = await start(logic);
-    for (let round = 0; round < 2; round++) await tree.tell('cancel', kind === 'keyed' ? 2 : 1);
-    expect([attempts, tree.skips]).toEqual([[], [expect.stringContaining('charge')]]);
-  });
-
-  it('causes no warning if its actor crashes in that step', async () => {
-    await using tree = await start(stoppedAtOnce({ actions: [assign(() => fail())] }).logic);
     await tree.tell('cancel');
-    expect(tree.skips).toEqual([]);
+    expect(attempts).toMatchObject([{ attempt: 1, signal: { aborted: true } }]);
   });
 
-  it('causes no warning if it waits for its limits, or the tree stops', async () => {
+  it('does not start if its step fails', async () => {
+    const { attempts, logic } = stoppedAtOnce({ actions: [assign(() => fail())] });
+    await using tree = await start(logic);
+    await tree.tell('cancel');
+    expect(attempts).toEqual([]);
+  });
+
+  it('does not start if it waits for its limits', async () => {
     const { attempts, logic } = billing(hang);
     const tree = await start(logic, { perSecond: 0.001 });
     for (const type of ['pay', 'cancel', 'pay', 'cancel', 'pay']) await tree.tell(type);
     await tree[Symbol.asyncDispose]();
-    expect([attempts.length, tree.skips]).toEqual([1, []]);
+    expect(attempts).toHaveLength(1);
   });
 });
 

@@ -87,6 +87,8 @@ const SOURCES = {
     working: calling,
     runs: several,
     log: ['fixed'],
+    // A keyed actor uses its ten attempts in this time. See `calls/stored-promise.spec.ts`.
+    kinds: ['durable', 'batched'],
   },
 };
 

@@ -31,7 +31,7 @@ describe('an outage', () => {
     await using world = await program(journal, children, {}, { intensity: 10, ...flags });
     await deposit(world);
     await world.notify('a', 'payOut');
-    await world.clock.advance(600_000);
+    await world.clock.advance(20_000);
     expect(suspensionOf(world)).toMatchObject({ cause: { message: 'The bank answered 503.' } });
     // A release with `failuresMax: 3` would reset an actor whose record counts three failures.
     expect(journal.recordOf('root/a').failures).toBeLessThan(3);

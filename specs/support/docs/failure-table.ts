@@ -10,8 +10,14 @@ const ROWS: Record<FailureSource, readonly [string, string]> = {
     "`onDone`, or an event between the actor's machines, throws.",
     'The result or event is kept, so the call is not repeated.',
   ],
-  repeated: ["A timer's transition throws, or a promise has no `onError`.", 'It runs again.'],
-  call: ['A call has no attempts left, and no `onError`.', 'It keeps its key.'],
+  repeated: [
+    "A timer's transition throws, or no `onError` takes a rejection.",
+    'It runs again. A promise keeps its key.',
+  ],
+  call: [
+    'A promise has used its attempts, by default ten, and has no `onError`.',
+    'It keeps its key.',
+  ],
   unstorable: ['The state after a call or timer cannot be stored.', 'It runs again.'],
   start: ['A new actor fails to start.', 'Nothing is stored.'],
   restore: ['A stored actor fails to start.', 'The state is kept.'],
