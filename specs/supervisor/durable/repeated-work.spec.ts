@@ -1,4 +1,4 @@
-/** Work that finishes during a shutdown runs again after the restore, but sends its messages once. */
+/** Work that finishes after `mesh.stop` runs again after the restore, but sends its messages once. */
 import { describe, expect, it } from 'vitest';
 import { assign, createMachine, fromPromise, sendTo } from 'xstate';
 import { MemoryJournal } from '../../support/memory-journal.ts';
@@ -74,7 +74,8 @@ function shopOf(
     wait: () => world.clock.advance(1000),
     async stop() {
       const stopped = world.tree.stop();
-      await settle();
+      // The grace period ends first.
+      await settle(50);
       await world.clock.advance(1000);
       await stopped;
     },

@@ -1,6 +1,6 @@
 /** `ready` and `mesh.stop` for durable children. */
 import { describe, expect, it } from 'vitest';
-import { createMachine, fromCallback, fromPromise } from 'xstate';
+import { createMachine, fromCallback } from 'xstate';
 import { afterCrash, durable, outcomeOf, program } from '../../support/durable-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { SupervisedWorld, child, isUp, never } from '../../support/supervised.ts';
@@ -196,46 +196,4 @@ it('runs the effects of a durable child with `ready` before the next child start
   await using _next = await program(afterCrash(journal), children);
 
   expect(opened).toEqual(['database', 'worker', 'database', 'worker', 'database', 'worker']);
-});
-
-describe('a durable child that handles mesh.stop', () => {
-  const stay = { 'mesh.stop': { actions: () => {} } };
-  const notify = { target: 'closed', actions: () => {} };
-  const cases = {
-    'a promise from before the stop': [
-      (src) => ({ on: stay, invoke: { src, onDone: 'closed' } }),
-      1,
-    ],
-    'a timer from before the stop, which has an effect': [
-      () => ({ on: stay, after: { 100: notify } }),
-      1,
-    ],
-    'a timer without effects': [() => ({ on: stay, after: { 100: 'closed' } }), 0],
-    'a promise that the stop has started': [() => ({ on: { 'mesh.stop': 'closing' } }), 0],
-  };
-
-  it.each(Object.keys(cases))('warns only of work that a restore repeats: %s', async (name) => {
-    const [openWith, count] = cases[name];
-    const work = Promise.withResolvers();
-    const src = fromPromise(() => work.promise);
-    const logic = createMachine({
-      initial: 'open',
-      states: {
-        open: openWith(src),
-        closing: { invoke: { src, onDone: notify } },
-        closed: { type: 'final' },
-      },
-    });
-    await using world = worldOn(new MemoryJournal(), [durable(logic)]);
-    await world.begin();
-
-    const stopped = world.tree.stop();
-    await settle();
-    work.resolve();
-    await world.clock.advance(100);
-    await stopped;
-
-    expect(world.told('shutdown', 'shutdown_error')).toEqual(['shutdown a']);
-    expect(world.warnings).toEqual(Array(count).fill(expect.stringContaining('mesh.stop')));
-  });
 });

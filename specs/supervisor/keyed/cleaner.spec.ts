@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { startTestTree } from '../../../runtime/library/testing/index.ts';
+import { openJournal } from '../../../runtime/library/storage/journal/journal.sqlite.ts';
+import { VirtualClock } from '../../support/virtual-clock.ts';
 import { add, itemsOf, shopOf } from '../../support/keyed/shop.ts';
 
 const DAY = 24 * 3_600_000;
@@ -80,6 +82,24 @@ describe('an actor that expires in a quiet tree', () => {
     expect(await tree.read(ORDER)).toBeUndefined();
     expect(await tree.cluster.events(ORDER)).not.toEqual([]);
   });
+});
+
+it.each([
+  ['by default', {}],
+  ['if it was stored with the 30 days that 0.6.0 gave it', { keepFinishedMs: 30 * DAY }],
+])('a finished actor is kept for ever %s', async (_, keyed) => {
+  const order = 'shop/order/1';
+  const journal = openJournal({ path: ':memory:', clock: new VirtualClock() });
+  using _journal = { [Symbol.dispose]: () => journal.close() };
+  await using first = await startTestTree(shopOf({ keyed }), { journal });
+  await first.sendDurably(order, { type: 'close' }, { id: 'one' });
+  await first.stop();
+
+  await using tree = await startTestTree(shopOf(), { journal, logger: () => {} });
+  await tree.advance(4000 * DAY);
+  tree.send(order, add(1));
+  await tree.settle();
+  expect(await tree.read(order)).toMatchObject({ status: 'done' });
 });
 
 it('a finished actor that is paused expires only once it is resumed', async () => {

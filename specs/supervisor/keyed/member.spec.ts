@@ -226,7 +226,7 @@ describe('processes that share keyed actors', () => {
   });
 
   it.each([
-    [undefined, 0],
+    ['brutal_kill', 0],
     [300, 300],
   ])('abandon a promise with a `shutdown` of %s after %i ms', async (shutdown, afterMs) => {
     await using world = clusterWorld();
