@@ -159,7 +159,8 @@ describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
     await untilShown(bob, GAME, { context: { pile } });
 
     await ann.evaluate(`refs[1].send({ type: 'ban', name: 'bob' })`);
-    await untilShown(bob, GAME, { refusal: { status: 403 }, context: { pile } });
+    await untilShown(bob, GAME, { refusal: { status: 403 } });
+    expect(await bob.evaluate('refs[1].getSnapshot().context')).toBeUndefined();
     expect(await play(bob, GAME)).toBe('MESH_ERR_LIVE_REFUSED');
     expect(await bob.evaluate('JSON.stringify(seen)')).not.toMatch(/A3|A4/);
     await untilShown(ann, LOBBY, { version: '2' });

@@ -25,8 +25,8 @@ type ChartOf<State> = State extends { value: unknown; matches: unknown; hasTag: 
 /** The latest committed state of an actor, as this user may see it. */
 export interface RemoteSnapshot<View = unknown, State = Chart> {
   /**
-   * `offline` and `refused` keep the last state while the client tries again. `closed` is final,
-   * because the actor has finished.
+   * The client keeps trying while it is `offline` or `refused`. `closed` is final, because the actor
+   * has finished.
    */
   readonly connection: 'connecting' | 'live' | 'offline' | 'refused' | 'closed';
   /** The HTTP status and the reason, while `connection` is `refused`. */
@@ -38,7 +38,10 @@ export interface RemoteSnapshot<View = unknown, State = Chart> {
   readonly isSuspended?: true | undefined;
   /** Undefined until the first state has arrived. */
   readonly value: ChartOf<State>['value'] | undefined;
-  /** The result of `view`. Undefined until the first state has arrived. */
+  /**
+   * The result of `view`. Undefined until the first state has arrived, after status 401 or 403 or a login
+   * page, and before the actor's first event if the view shows a random initial value.
+   */
   readonly context: Received<View> | undefined;
   readonly tags: readonly string[];
   /** Grows with each commit. It is 0 before the actor's first event, and after its deletion. */
@@ -54,14 +57,15 @@ export interface RemoteActor<Event, View, State> extends Subscribable<RemoteSnap
    * Applies the event exactly once, after the earlier events of this ref. Resolves when the step is
    * committed and the snapshot shows it. `isHandled` is false if no transition took the event.
    * `isBehind` is set if the ref has no subscribers, or could not show the step within five seconds.
-   * Rejects with an error that has a `code`, the HTTP `status`, and the `issues` of a schema.
+   * Rejects with an error that has a `code`, the HTTP `status`, and the `issues` of a schema. An event
+   * with a value that JSON would lose, such as a `Map` or a `Set`, is rejected before it is sent.
    */
   send(event: Event): Promise<{ readonly isHandled: boolean; readonly isBehind?: true }>;
   /** Connects again now, for example after a sign-in. Without subscribers, it only forgets the user. */
   reconnect(): void;
 }
 
-/** The options of `connect`. */
+/** The options of `connect`. It throws MESH_ERR_LIVE_SETUP for any other. */
 export interface ConnectOptions {
   /** Replaces `fetch`, for example to add a token. */
   readonly fetch?: (url: string, init: RequestInit) => Promise<Response>;
@@ -83,19 +87,26 @@ const failure = (code: keyof typeof LIVE_ERRORS, message: string, more?: object)
   Object.assign(new Error(message), { code, status: 0 }, more);
 
 /** The client shares no module with the server, so it does without `checkOptions`. */
-function warnOfOption(name: string): void {
+function unknownOption(name: string): Error {
   const names = ['fetch', 'timeoutMs'];
   const near = names.find((one) => name.toLowerCase().includes(one.slice(0, 3)));
   const hint = near ? `Did you mean \`${near}\`?` : `The known names are: ${names.join(', ')}.`;
-  console.warn(`\`${name}\` is not a known option of connect, and is ignored. ${hint}`);
+  return failure('MESH_ERR_LIVE_SETUP', `\`${name}\` is not a known option of connect. ${hint}`);
 }
 
-/** JSON turns a `Map` or a `Set` into `{}`. */
-function warnOfCollection(key: string, value: unknown): unknown {
-  if (value instanceof Map || value instanceof Set)
-    console.warn(`\`${key}\` in an event is a Map or a Set, which loses its items. Send an array.`);
-  return value;
+/** A replacer. JSON turns a `Map`, a `Set`, a `File` and most other built-in objects into `{}`. */
+function refuseLoss(key: string, value: unknown): unknown {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
+  const type = Object.prototype.toString.call(value).slice('[object '.length, -1);
+  const isCollection = type === 'Map' || type === 'Set';
+  if (type === 'Object' || (!isCollection && JSON.stringify(value) !== '{}')) return value;
+
+  const message = `The ${type} in \`${key}\` would lose its content as JSON. Send an array or other plain data.`;
+  throw failure('MESH_ERR_LIVE_EVENT_INVALID', message, { issues: [{ message, path: [key] }] });
 }
+
+/** Whether the user may no longer see the actor. A refusal without an error status is a login page. */
+const isSignedOut = ({ status }: Refusal): boolean => status < 400 || [401, 403].includes(status);
 
 /** Ends early when the network returns. */
 const sleep = (ms: number): Promise<void> =>
@@ -122,7 +133,8 @@ export function connect(
   options: ConnectOptions = {},
 ): RemoteActor<unknown, unknown, Chart> {
   const { fetch: request = (...all) => fetch(...all), timeoutMs = 60_000, ...unknown } = options;
-  for (const [name, value] of Object.entries(unknown)) if (value !== undefined) warnOfOption(name);
+  for (const [name, value] of Object.entries(unknown))
+    if (value !== undefined) throw unknownOption(name);
   const observers = new Set<Observer<RemoteSnapshot>>();
   /** Those who know that the ref is closed or refused. A refusal must end a `waitFor` too. */
   const completed = new WeakSet<object>();
@@ -187,7 +199,8 @@ export function connect(
     const connection = refusal ? 'refused' : 'offline';
     const isSameReason = JSON.stringify(refusal) === JSON.stringify(snapshot.refusal);
     const isSame = connection === snapshot.connection && isSameReason;
-    show(isSame ? snapshot : { ...snapshot, connection, refusal });
+    const context = refusal && isSignedOut(refusal) ? undefined : snapshot.context;
+    show(isSame ? snapshot : { ...snapshot, connection, refusal, context });
   }
 
   const subscribe: Subscribable<RemoteSnapshot>['subscribe'] = (...given: unknown[]) => {
@@ -266,6 +279,10 @@ export function connect(
       const isAboutEvent = [400, 410, 422].includes(refusal.status);
       // The session behind the stream has probably ended too.
       if (!isAboutEvent) feed?.restart();
+      if (isSignedOut(refusal) && (!feed || isOver())) {
+        shownState = undefined;
+        show({ ...snapshot, context: undefined });
+      }
       if (isAboutEvent || !mayBeApplied)
         throw failure('MESH_ERR_LIVE_REFUSED', refusal.message, { ...answer, ...refusal });
       const message = `The event may or may not be applied, and its retry was refused. ${refusal.message}`;
@@ -326,7 +343,7 @@ export function connect(
   }
 
   async function send(event: unknown): Promise<{ isHandled: boolean; isBehind?: true }> {
-    const body = JSON.stringify(event, warnOfCollection);
+    const body = JSON.stringify(event, refuseLoss);
     const endsMs = performance.now() + timeoutMs;
     if (queued === QUEUE_MAX)
       throw failure('MESH_ERR_LIVE_NOT_SENT', `${QUEUE_MAX} events are already waiting.`);
