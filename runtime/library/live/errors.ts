@@ -3,9 +3,9 @@ import { errorsOf } from '../../../machines/kernel/coded-error.ts';
 /** The errors of `expose` and `connect`, by code. */
 export const LIVE_ERRORS = {
   MESH_ERR_LIVE_SETUP: {
-    hint: 'Correct the argument of `expose` that the message names.',
+    hint: 'Correct the argument that the message names.',
     explain:
-      '`expose` needs the path of a keyed supervisor, `events`, `view`, and `user` unless the app calls `handle`.',
+      '`expose` needs the path of a keyed supervisor, `events` and `view`. `handle` needs a key, and a user unless `expose` has the option `user`. These functions and `connect` refuse an unknown option.',
   },
   MESH_ERR_LIVE_REFUSED: {
     hint: 'Correct the request, or sign in again.',
@@ -14,7 +14,8 @@ export const LIVE_ERRORS = {
   },
   MESH_ERR_LIVE_EVENT_INVALID: {
     hint: 'Correct the fields that `issues` lists.',
-    explain: 'The event does not match its schema in `events`. It was not stored.',
+    explain:
+      'The event does not match its schema in `events`, or has a value that JSON would lose, such as a Map. It was not stored.',
   },
   MESH_ERR_LIVE_EVENT_FAILED: {
     hint: "See the app's log, and the dead letters in `mesh cluster ls`.",

@@ -12,18 +12,20 @@ const QUEUED_POLL_MS = 250;
 
 export interface EventId {
   readonly id: string;
-  readonly by: Authorship | undefined;
+  readonly by: Authorship;
 }
 
 export type Receipt = {
   readonly isHandled?: boolean | undefined;
+  /** Set if `allow` refused the event just before its step. */
+  readonly isDenied?: true;
   readonly rev?: number | undefined;
 };
 
 /** The prefix keeps clients from using up the ids of the server's own events. */
-export const eventIdOf = (key: string, author: string | undefined): EventId => ({
+export const eventIdOf = (key: string, author: string): EventId => ({
   id: `client:${key}`,
-  by: author === undefined ? undefined : { author, isShared: !RANDOM_KEY.test(key) },
+  by: { author, isShared: !RANDOM_KEY.test(key) },
 });
 
 /** Resolves to nothing unless an event with this ID was accepted earlier. It never stores an event. */
@@ -33,7 +35,7 @@ export async function earlierReceipt(
   { id, by }: EventId,
   timeoutMs: number,
 ): Promise<Receipt | undefined> {
-  const ids = by ? [id, ownIdOf(id, by)] : [id];
+  const ids = [id, ownIdOf(id, by)];
   const wanted = ids.map((one) => ({ path: toStored(path), id: JSON.stringify(one) }));
 
   for (const endMs = performance.now() + timeoutMs; performance.now() < endMs;) {

@@ -8,15 +8,17 @@ import type {
   TreeSpec,
   TypedTree,
 } from '../../../supervisor/index.ts';
+import { isAsyncFunction } from '../../../supervisor/callbacks.ts';
 import { NOT_AWAITED } from '../../../supervisor/errors.ts';
 import { checkOptions } from '../../system/check-options.ts';
 import { liveError } from './errors.ts';
 import type { Options } from './handler.ts';
 import type * as Live from './live.types.ts';
 
-const OPTIONS = fields('user events view recheckMs version allow', {
-  presence: { graceMs: true },
-});
+const OPTIONS = fields('user events view allow recheckMs version', { presence: fields('graceMs') });
+const CALLER_FIELDS = fields('key user');
+
+const invalid = (message: string): Error => liveError('MESH_ERR_LIVE_SETUP', message);
 
 type Schemas = Readonly<Record<string, Live.Schema>>;
 type ContextOf<Snapshot> = Snapshot extends { context: infer Context } ? Context : never;
@@ -32,9 +34,9 @@ export function expose<Untyped extends Tree, Context, User, Events extends Schem
   options: Live.ExposeOptions<Context, User, Events, View, Live.Chart>,
 ): Live.Exposed<Live.ClientEvent<Events>, View, Live.Chart, User>;
 /**
- * Returns a fetch handler for the actors of a keyed supervisor. `GET` follows an actor with server-sent
- * events, and `POST` sends it an event. Pass the key to `handle`; a direct call takes the last segment
- * of the URL's path. The client is `connect` from the `/client` entry point. Throws MESH_ERR_LIVE_SETUP.
+ * Serves the actors of a keyed supervisor through the result's method `handle`. `GET` follows an actor with
+ * server-sent events, and `POST` sends it an event. The client is `connect` from the `/client` entry
+ * point. Throws MESH_ERR_LIVE_SETUP for an invalid or unknown option.
  *
  * @example
  * const rooms = expose(tree, 'chat/room', {
@@ -64,23 +66,27 @@ export function expose<
 export function expose(given: unknown, supervisor: string, typed: unknown): Live.Exposed {
   const tree = given as Tree;
   const options = typed as Options;
-  if (given instanceof Promise)
-    throw liveError('MESH_ERR_LIVE_SETUP', `Cannot expose ${supervisor}: ${NOT_AWAITED}.`);
-  checkOptions('expose', options, OPTIONS, (message) => liveError('MESH_ERR_LIVE_SETUP', message));
+  if (given instanceof Promise) throw invalid(`Cannot expose ${supervisor}: ${NOT_AWAITED}.`);
+  checkOptions('expose', options, OPTIONS, invalid);
   checkArguments(tree, supervisor, options);
 
   // Programs that expose nothing do not load the handler.
   const loaded = import('./handler.ts').then(({ createHandler }) =>
     createHandler(tree, supervisor, options),
   );
-  const handle: Live.Exposed['handle'] = async (request, caller) =>
-    (await loaded).handle(request, caller);
-  return Object.assign(async (request: Request) => (await loaded).handleByUrl(request), { handle });
+  return {
+    async handle(request, caller) {
+      if (!('key' in Object(caller)))
+        throw invalid(`A request for ${supervisor} needs a key: \`handle(request, { key })\`.`);
+      checkOptions('handle', caller, CALLER_FIELDS, invalid);
+      return (await loaded)(request, caller);
+    },
+  };
 }
 
 function checkArguments(tree: Tree, supervisor: string, options?: Partial<Options>): void {
   const demand = (condition: unknown, rule: string): void => {
-    if (!condition) throw liveError('MESH_ERR_LIVE_SETUP', `Cannot expose ${supervisor}: ${rule}.`);
+    if (!condition) throw invalid(`Cannot expose ${supervisor}: ${rule}.`);
   };
   const { user, events, view, allow, recheckMs, presence = false, version = '' } = options ?? {};
   const { graceMs } = Object(presence) as { graceMs?: number };
@@ -89,6 +95,8 @@ function checkArguments(tree: Tree, supervisor: string, options?: Partial<Option
   demand(typeof user === 'function' || !('user' in Object(options)), '`user` must be a function');
   demand(typeof view === 'function', '`view` must be a function');
   demand(allow === undefined || typeof allow === 'function', '`allow` must be a function');
+  for (const [name, callback] of Object.entries({ view, allow }))
+    demand(!isAsyncFunction(callback), `\`${name}\` must not be asynchronous`);
   demand(typeof version === 'string', '`version` must be a string');
   demand(['boolean', 'object'].includes(typeof presence), '`presence` must be true or an object');
   for (const [name, ms] of Object.entries({ recheckMs, 'presence.graceMs': graceMs }))

@@ -20,20 +20,23 @@ type Nobody = undefined | null | false;
 /** The options of `expose`. Nothing is exposed by default. */
 export interface ExposeOptions<Context, User, Events, View, State = Chart | void> {
   /**
-   * Returns the caller as plain data, or nothing to refuse the request with status 403. The machine
-   * receives the result as `event.user`. Leave it out if the app passes the user to `handle`.
+   * Returns the caller as plain data: a string, a number other than 0, or an object with a non-empty `id`,
+   * `sub`, `userId`, `uid`, `_id`, `username` or `email`. Any other result refuses the request with status
+   * 403. The machine receives the user as `event.user`. Leave it out if the app passes the user to `handle`.
    */
   readonly user?: (request: Request, key: string) => User | Nobody | Promise<User | Nobody>;
   /** The event types that clients may send, each with a Standard Schema for its other fields. */
   readonly events: Events;
   /**
    * Returns the part of the context that this user may see. The result is sent as JSON, plus `Map` and
-   * `Set`. `state` has the snapshot's `value`, `matches` and `hasTag`.
+   * `Set`. `state` has the snapshot's `value`, `matches` and `hasTag`. Before an actor's first event, a page
+   * gets no context if its view depends on a random value or on the time in the initial context.
    */
   readonly view: (context: Context, user: User, state: State) => View;
   /**
-   * Whether this user may follow the actor and send it events. It runs before each `view`, so a stream
-   * ends with the step that withdraws the right.
+   * Whether this user may follow the actor and send it events. Only `true` admits. It runs before each `view`,
+   * so a stream ends with the step that withdraws the right. For an event, it runs on arrival, and again just
+   * before the step. Every process that runs the actors must call `expose` for that second check.
    */
   readonly allow?: ((context: Context, user: User, state: State) => boolean) | undefined;
   /**
@@ -57,12 +60,11 @@ export interface Chart {
   hasTag(tag: string): boolean;
 }
 
-/** The fetch handler that `expose` returns. Pass its type to `connect`. */
+/** The handler that `expose` returns. Pass its type to `connect`. */
 export interface Exposed<Event = EventObject, View = unknown, State = Chart, User = unknown> {
-  (request: Request): Promise<Response>;
   /**
    * Serves a request for the key and the user that the app has checked, and ignores the URL. The
-   * option `user` is called only if `caller` has no such field.
+   * option `user` is called only if `caller` has no such field. Rejects with MESH_ERR_LIVE_SETUP without `key`.
    */
   handle(
     request: Request,

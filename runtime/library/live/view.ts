@@ -34,18 +34,16 @@ export const notAllowed = () =>
     details: { status: 403 },
   });
 
-/** Middleware in other frameworks refuses a request by returning an error or a response. */
-export const isRefusal = (result: unknown): boolean =>
-  !result || result instanceof Error || result instanceof Response;
-
-export function isAllowed({ allow }: Viewing, viewed: Viewed, user: unknown): boolean {
+export function isAllowed(
+  { allow }: Pick<Viewing, 'allow'>,
+  viewed: Viewed,
+  user: unknown,
+): boolean {
   const { context } = viewed;
   // A finished actor may be stored without its context, and then has nothing to protect.
   if (!allow || context === undefined) return true;
   const result: unknown = synchronous('allow', allow(context, user, chartOf(viewed)));
-  // An empty list, such as the result of `filter`, means that nobody was found.
-  if (result instanceof Set || result instanceof Map) return result.size > 0;
-  return Array.isArray(result) ? result.length > 0 : !isRefusal(result);
+  return result === true;
 }
 
 export const viewFor = ({ view }: Viewing, viewed: Viewed, user: unknown): unknown =>
@@ -56,19 +54,31 @@ export const viewFor = ({ view }: Viewing, viewed: Viewed, user: unknown): unkno
 /** The fields by which common session libraries identify a user, the most stable first. */
 const ID_FIELDS = ['id', 'sub', 'userId', 'uid', '_id'];
 /** Two users may share these, so they can show only that users differ. */
-const NAME_FIELDS = ['username', 'email', 'name'];
+const NAME_FIELDS = ['username', 'email'];
 
-const isId = (value: unknown) => typeof value === 'string' || typeof value === 'number';
+export const USER_RULE = `A user is a string, a number other than 0, or an object with one of these fields: ${[...ID_FIELDS, ...NAME_FIELDS].join(', ')}.`;
 
-export const idOf = (user: unknown, fields = ID_FIELDS): string | number | undefined =>
-  fields.map((field) => (user as Record<string, unknown>)[field]).find(isId);
+const isId = (value: unknown): value is string | number | bigint =>
+  typeof value === 'string' ? value !== '' : Number.isFinite(value) || typeof value === 'bigint';
 
-/** Undefined for an object without an ID or a name, whose other fields may change within one session. */
+/** A database driver's ID, such as MongoDB's `ObjectId`, is an object with a JSON form. */
+const jsonFormOf = (value: unknown): unknown =>
+  (value as { toJSON?(): unknown } | null | undefined)?.toJSON?.() ?? value;
+
+export const idOf = (user: unknown, fields = ID_FIELDS) =>
+  fields.map((field) => jsonFormOf((user as Record<string, unknown>)[field])).find(isId);
+
+/** Identifies a user to its pages and in event IDs. Undefined for any value that is not a user. */
 export function authorOf(user: unknown): string | undefined {
-  const id = isId(user) ? user : (idOf(user) ?? idOf(user, NAME_FIELDS));
-  if (id === undefined) return undefined;
-  return hash('sha256', `author/${id}`, 'base64url').slice(0, 22);
+  // An error about a user may have that user's ID.
+  if (!user || user instanceof Error) return undefined;
+  const id = typeof user === 'object' ? (idOf(user) ?? idOf(user, NAME_FIELDS)) : user;
+  return isId(id) ? hash('sha256', `author/${id}`, 'base64url').slice(0, 22) : undefined;
 }
+
+/** Names a value's type for the log. Its content may be a secret. */
+export const typeOf = (value: unknown): string =>
+  Object.prototype.toString.call(value).slice('[object '.length, -1);
 
 /** Differs for users whose views may differ, such as one person in two roles. Undefined if the user is not plain data. */
 export function userDigestOf(user: unknown): string | undefined {

@@ -3,6 +3,7 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { createMachine } from 'xstate';
 import { postgresJournal } from '../../../runtime/actors.ts';
 import { countingPostgres, listMachine, startRooms } from '../../support/keyed/rooms.ts';
+import { BANNING, queueBehindBan } from '../../support/live/ban.ts';
 import { needs } from '../../support/needs.ts';
 import { until } from '../../support/until.ts';
 
@@ -34,6 +35,17 @@ describe('expose on PostgreSQL', needs('postgres'), () => {
       expect(statements).toBeGreaterThanOrEqual(100);
       expect(statements - polls).toBeLessThanOrEqual(4 * 100);
     }
+  });
+
+  it('asks `allow` again in the process that runs the actor', async () => {
+    await using owner = await start('banned', BANNING);
+    await using web = await start('banned', { ...BANNING, owns: false });
+    const posts = ['eve', 'ann'].map((user) => () => web.post(1, add(1), { user }));
+    const { answers } = await queueBehindBan(web.tree, ...posts);
+    await web.tree.cluster.resume('room/1');
+
+    expect(await answers).toMatchObject([{ status: 403 }, { status: 200 }]);
+    expect((await owner.tree.read('room/1')).context.list).toEqual([{ ...add(1), user: 'ann' }]);
   });
 
   it('streams commits and deletions made by another process, and never an older state', async () => {

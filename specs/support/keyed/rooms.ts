@@ -45,11 +45,14 @@ export async function startRooms({
   const logger = ({ message }) => void logs.push(message);
   const tree = await startTree(keyed({ id: 'room', logic, ...spec }), { journal, logger });
   const handler = expose(tree, 'room', { ...ROOM_OPTIONS, ...options });
-  const request = (url, init) => handler(new Request(new URL(url, 'http://localhost'), init));
+  const serve = (given) =>
+    handler.handle(given, { key: decodeURIComponent(given.url.split('?')[0].split('/').at(-1)) });
+  const request = (url, init) => serve(new Request(new URL(url, 'http://localhost'), init));
   const subscriptions = [];
   return {
     tree,
     handler,
+    serve,
     logs,
     request,
     async post(key, event, { id = crypto.randomUUID(), user = 'ann' } = {}) {

@@ -29,12 +29,14 @@ const handler = expose(tree, 'order', {
   },
   view: ({ items }, user) => ({ items, user }),
 });
+const serve = (request) =>
+  handler.handle(request, { key: new URL(request.url).pathname.split('/').at(-1) });
 const urlOf = (key, user = 'ann') => `http://shop.test/orders/${key}?user=${user}`;
 
 async function post(url, event, id = crypto.randomUUID()) {
   const headers = { 'content-type': 'application/json', 'idempotency-key': id };
   const body = JSON.stringify(event);
-  const response = await handler(new Request(url, { method: 'POST', headers, body }));
+  const response = await serve(new Request(url, { method: 'POST', headers, body }));
   return [response.status, await response.json()];
 }
 
@@ -46,7 +48,7 @@ await show('POST an unlisted type', () => post(urlOf('b'), { type: 'pay' }));
 await show('POST an invalid event', () => post(urlOf('b'), { type: 'add' }));
 await show('POST a crash', () => post(urlOf('b'), { type: 'crash' }));
 
-const stream = (await handler(new Request(urlOf('b')))).body
+const stream = (await serve(new Request(urlOf('b')))).body
   .pipeThrough(new TextDecoderStream())
   .getReader();
 async function nextUpdate() {
@@ -60,7 +62,7 @@ await post(urlOf('b'), { type: 'add', item: 'milk' });
 await show('a later update', nextUpdate);
 await stream.cancel();
 
-const ref = connect(urlOf('c'), { fetch: (...request) => handler(new Request(...request)) });
+const ref = connect(urlOf('c'), { fetch: (...request) => serve(new Request(...request)) });
 const shown = () => {
   const { connection, status, value, context } = ref.getSnapshot();
   return { connection, status, value, context };

@@ -24,6 +24,10 @@ describe('expose', () => {
       ['room', { user: undefined }],
       ['room', { view: undefined }],
       ['room', { allow: true }],
+      ['room', { allow: async () => true }],
+      ['room', { view: async () => 1 }],
+      ['room', { allow: () => true, canSend: () => false }],
+      ['room', { presence: { grace: 500 } }],
       ['room', { version: 2 }],
       ['room', { recheckMs: 0 }],
       ['room', { presence: 'yes' }],
@@ -50,7 +54,7 @@ describe('expose', () => {
       expect(await rooms.post(1, body)).toMatchObject(refused(400));
     expect(await rooms.post(1, add(1), { id: '' })).toMatchObject(refused(400));
     expect(await rooms.post(1, add(1), { user: '' })).toMatchObject(refused(403));
-    for (const key of ['a%2Fb', '%00', '%E0', 'x'.repeat(201), ''])
+    for (const key of ['a%2Fb', '%00', 'x'.repeat(201), ''])
       expect(await rooms.post(key, add(1))).toMatchObject(refused(404));
     expect((await rooms.request('/1')).status).toBe(403);
     expect((await rooms.request('/1?user=ann', { method: 'PUT' })).status).toBe(405);
@@ -89,6 +93,7 @@ describe('expose', () => {
     for (const response of responses)
       expect(response).toEqual({ status: 200, isHandled: true, rev: responses[0].rev });
     expect((await rooms.tree.read('room/1')).context.list.map(({ n }) => n)).toEqual([0, 1, 2]);
+    expect((await rooms.post(1, { type: 'end' }, { id: 'same' })).status).toBe(400);
   });
 
   it('reports an event that a guard blocks, a crash, a finished actor and a stopped tree', async () => {
@@ -223,7 +228,7 @@ describe('expose', () => {
     const viewed = [];
     const view = ({ list }, user) => (viewed.push(user), { list });
     await using rooms = await startRooms({ view });
-    const listener = getRequestListener(rooms.handler, { overrideGlobalObjects: false });
+    const listener = getRequestListener(rooms.serve, { overrideGlobalObjects: false });
     const server = createServer((...all) => void listener(...all)).listen(0, '127.0.0.1');
     await once(server, 'listening');
     using _ = { [Symbol.dispose]: () => server.close().closeAllConnections() };
@@ -242,6 +247,7 @@ describe('expose', () => {
 });
 
 describe('access', () => {
+  const SETUP = { code: 'MESH_ERR_LIVE_SETUP' };
   const get = () => new Request('http://localhost/docs/3/7?user=boss');
 
   it('takes the key and the user from the app, whatever the URL says', async () => {
@@ -252,17 +258,18 @@ describe('access', () => {
       list: [{ ...add(3), user: 'ann' }],
     });
     expect((await rooms.handler.handle(get(), { key: '3', user: undefined })).status).toBe(403);
-    expect((await rooms.handler.handle(get(), { user: 'ann' })).status).toBe(404);
+    expect((await rooms.handler.handle(get(), { key: null, user: 'ann' })).status).toBe(404);
     expect(rooms.logs).toEqual([]);
 
     const withoutUser = expose(rooms.tree, 'room', { events: {}, view: () => 1 });
-    await expect(withoutUser(get())).rejects.toMatchObject({ code: 'MESH_ERR_LIVE_SETUP' });
+    await expect(withoutUser.handle(get(), { key: '3' })).rejects.toMatchObject(SETUP);
   });
 
-  it('warns once if URLs differ before the key', async () => {
+  it('never takes the key from the URL', async () => {
     await using rooms = await startRooms();
-    for (const url of ['/docs/3', '/docs/7', '/docs/3/7', '/docs/4/7']) await rooms.request(url);
-    expect(rooms.logs).toEqual([expect.stringContaining('/docs/ and /docs/3/')]);
+    expect(typeof rooms.handler).toBe('object');
+    for (const caller of [undefined, { user: 'ann' }, { key: '3', usr: undefined, users: 'ann' }])
+      await expect(rooms.handler.handle(get(), caller)).rejects.toMatchObject(SETUP);
   });
 
   it('ends with the step that withdraws it, but still answers the retry of that step', async () => {
@@ -273,14 +280,14 @@ describe('access', () => {
     await until(() => ann.seen.length > 0);
     const receipt = await rooms.post(1, add(1), { id: 'leave' });
     await until(() => ann.getSnapshot().refusal?.status === 403);
-    expect(ann.numbers()).toEqual([]);
+    expect(ann.seen.flatMap(({ context }) => context?.list ?? [])).toEqual([]);
 
     expect(await rooms.post(1, add(1), { id: 'leave' })).toEqual(receipt);
     expect((await rooms.post(1, add(2))).status).toBe(403);
     const headers = { accept: 'text/event-stream;poll=600;rev=0;seen=0' };
     expect((await rooms.request('/1?user=ann', { headers })).status).toBe(403);
     await rooms.post(1, add(3), { user: 'bob' });
-    await until(() => ann.numbers().join() === '1,3');
+    await until(() => ann.numbers()?.join() === '1,3');
   });
 
   it('protects the successor of an actor that has finished without a stored context', async () => {
@@ -310,7 +317,7 @@ describe('access', () => {
 
   it('is not granted by an asynchronous `allow`', async () => {
     vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
-    await using rooms = await startRooms({ allow: async () => false });
+    await using rooms = await startRooms({ allow: () => Promise.resolve(true) });
     expect((await rooms.request('/1?user=ann')).status).toBe(503);
     await expect(rooms.post(1, add(1))).rejects.toThrow('`allow` must not be asynchronous');
   });

@@ -72,7 +72,7 @@ describe('presence', () => {
     await rooms.untilNoted('+ann');
 
     await first.cancel();
-    for (const seat of [1, 2]) await rooms.open({ name: 'bob', seat });
+    for (const seat of [1, 2]) await rooms.open({ username: 'bob', seat });
     await rooms.untilNoted('+ann +bob +bob');
   });
 

@@ -38,7 +38,7 @@ async function startRoom(config, options) {
 const USERS = {
   'a string': (name) => name,
   'a number': (name) => name.length,
-  'an object without an ID': (name) => ({ seat: name }),
+  'an object with an email address': (name) => ({ email: `${name}@example.com` }),
   ...Object.fromEntries(
     ['id', 'sub', 'userId', 'uid', '_id'].map((field) => [
       `an object with ${field}`,

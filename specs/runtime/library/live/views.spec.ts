@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { assign, createMachine, fromCallback } from 'xstate';
+import { assign, createMachine } from 'xstate';
 import { checkView } from '../../../../runtime/library/live/view-check.ts';
 import { Views } from '../../../../runtime/library/live/views.ts';
 import { listMachine, startRooms } from '../../../support/keyed/rooms.ts';
@@ -112,7 +112,7 @@ describe('a callback of expose that changes its argument', () => {
   });
 
   it('does not change a snapshot, for an event or in the release check', async () => {
-    const allow = ({ list }) => list.push('edit');
+    const allow = ({ list }) => list.push('edit') > 0;
     await using rooms = await startRooms({ allow });
     for (const n of [1, 2]) await rooms.post(1, add(n));
     await checkView(rooms.tree, 'room', { allow, view: allow });
@@ -134,40 +134,8 @@ describe('the initial snapshot of a keyed actor', () => {
   ])('shares nothing with a constant context, even with %s', async (_, machineWith) => {
     const context = { list: [] };
     await using rooms = await startRooms({ logic: machineWith(context) });
+    await rooms.tree.read('room/1');
     rooms.tree.actor('room/1').getSnapshot().context.list.push('reader');
     expect(context).toEqual({ list: [] });
   });
-
-  it.each([
-    [true, 1],
-    [false, 0],
-  ])('causes one warning if a page has seen a field that varies: %s', async (varies, count) => {
-    let draws = 0;
-    const context = ({ spawn }) => ({
-      list: [],
-      child: spawn('idle'),
-      hand: new Set([varies ? draws++ : 0]),
-    });
-    const logic = createMachine({ context }, { actors: { idle: fromCallback(() => {}) } });
-    await using rooms = await startRooms({ logic });
-    for (const key of [1, 2]) {
-      const page = rooms.follow(`/${key}?user=ann`);
-      await until(() => page.numbers());
-      expect(await rooms.tree.read(`room/${key}`)).toBeUndefined();
-      await page.send(add(1));
-    }
-    const expected = Array.from({ length: count }, () => expect.stringContaining(': hand.'));
-    expect(warnings(rooms, 'initial context')).toEqual(expected);
-  });
-});
-
-it('warns of a Map or a Set in an event, and still sends the event', async () => {
-  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-  await using rooms = await startRooms();
-  const ann = rooms.follow('/1?user=ann');
-  await ann.send(add(1, { at: new Date(0) }));
-  await ann.send(add(2, { inner: { picks: new Set([1]) } }));
-
-  expect(ann.numbers()).toEqual([1, 2]);
-  expect(warn.mock.calls).toEqual([[expect.stringContaining('`picks`')]]);
 });
