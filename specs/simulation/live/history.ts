@@ -7,6 +7,7 @@ import {
   CONTEXT,
   EDITS,
   EVENTS,
+  NOBODIES,
   OUTSIDER,
   PATH,
   USER_KINDS,
@@ -166,6 +167,8 @@ export class History {
   }
 
   #userOf = ({ session }) => session && this.#setup.users.create(...session);
+  /** A server of 0.6.0 admits any object. */
+  #nobody = () => (this.#mode === 'current' ? this.#pick(...NOBODIES) : undefined);
   #mayBeReplaced = () => this.#replacements > 0 || this.#setup.spec.keepIdleMs;
   #anyPage = () => this.#pick(...this.#pages);
 
@@ -179,7 +182,7 @@ export class History {
     const release = this.#anyRelease();
     const isBuffered = BUFFERING.includes(browser.proxy);
 
-    const send = this.#world.fetchAs(() => this.#userOf(browser), browser);
+    const send = this.#world.fetchAs(() => this.#userOf(browser) ?? this.#nobody(), browser);
     this.reached.add(`proxy ${browser.proxy}`);
     if (browser.repeats) this.reached.add('a proxy that repeats');
     if (browser.dropsLanguage) this.reached.add('a proxy that drops a header');
@@ -190,8 +193,17 @@ export class History {
     };
     const ref = release.connect(`${browser.origin}/1`, { fetch });
     const name = `tab ${this.#tokens++} of browser ${this.#browsers.indexOf(browser)}`;
-    this.#pages.add({ name, browser, release, ref, ...ref.subscribe(() => {}) });
+    const page = { name, browser, release, ref };
+    this.#pages.add(Object.assign(page, this.#watch(page)));
     this.#note('a tab opens', `${name} ${release.isPrevious ? 'previous' : ''} ${browser.proxy}`);
+  }
+
+  #watch({ name, release, ref }) {
+    return ref.subscribe(({ refusal, context }) => {
+      if (release.isPrevious || ![401, 403].includes(refusal?.status)) return;
+      this.reached.add('a refused page');
+      if (context !== undefined) this.#break('signed-out', `${name} keeps its context`);
+    });
   }
 
   /** Resolves with the receipt, or with nothing. */
@@ -288,10 +300,7 @@ export class History {
         this.#lasting(this.#pick(0, 30, 3000), () => {
           if (!this.#pages.has(page)) return;
           page.unsubscribe();
-          Object.assign(
-            page,
-            page.ref.subscribe(() => {}),
-          );
+          Object.assign(page, this.#watch(page));
         });
       },
     ],
@@ -385,6 +394,19 @@ export class History {
       },
     ],
     ban: [1, () => this.#tell({ type: 'ban', name: this.#pick(...NAMES, OUTSIDER) })],
+    'queued ban': [
+      0.7,
+      async (page) => {
+        if (!page?.browser.session) return;
+        this.#world.operate((tree) => tree.cluster.pause(PATH));
+        await runFor(1200);
+        this.#tell({ type: 'ban', name: page.browser.session[0] });
+        await runFor(100);
+        this.#track(this.#send(page, 'answer'));
+        await runFor(500);
+        this.#world.operate((tree) => tree.cluster.resume(PATH));
+      },
+    ],
     cut: [1, () => this.#pick(...this.#world.responses)?.cut()],
     silence: [0.3, () => ((this.#pick(...this.#world.responses) ?? {}).isSilent = true)],
     restart: [
@@ -529,6 +551,12 @@ export class History {
     for (const [at, token] of tokens.entries()) {
       if (tokens.indexOf(token) < at) this.#break('once', `${token} was applied twice`);
       if (token.startsWith(OUTSIDER)) this.#break('allowed', `${token} was applied`);
+    }
+    for (const { token, isForbidden, isMarked } of stored?.context?.answers ?? []) {
+      if (isMarked) this.#break('allowed', `${token} has a field of the library`);
+      // A server of 0.6.0 asks `allow` only when an event arrives.
+      if (isForbidden && this.#mode === 'current')
+        this.#break('allowed', `${token} was applied after its user's ban`);
     }
     for (const [{ name }, sent] of this.#sent) {
       // A deletion forgets the event IDs, so a late copy of an earlier event reaches the successor.

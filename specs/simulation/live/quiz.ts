@@ -21,19 +21,24 @@ export const USER_KINDS = {
     create: (who, role) => ({ userId: who, role, seenAt: new Date(requests++), team: undefined }),
     identity: ({ userId }) => userId,
   },
-  nameless: { create: (who, role) => ({ seat: who, role }), identity: JSON.stringify },
+  named: { create: (who, role) => ({ username: who, role }), identity: JSON.stringify },
 };
 
 export function nameOf(user): string {
   if (typeof user !== 'object') return user.toString(36);
-  return user.id ?? user.sub ?? user.userId ?? user.seat;
+  return user.id ?? user.sub ?? user.userId ?? user.username;
 }
 
 const isLastToLeave = ({ context: { visits } }) =>
   visits.reduce((sum, { isJoin }) => sum + (isJoin ? 1 : -1), 0) === 1;
 
+/** What sessions and queries return for a visitor who is not signed in. */
+export const NOBODIES = [undefined, null, [], {}, { userId: null }];
+
 const append = (field, itemOf) => ({
-  actions: assign({ [field]: ({ context, event }) => [...context[field], itemOf(event)] }),
+  actions: assign({
+    [field]: ({ context, event, self }) => [...context[field], itemOf(event, self.getSnapshot())],
+  }),
 });
 
 export const CONTEXT = { answers: [], visits: [], banned: OUTSIDER };
@@ -49,7 +54,12 @@ export const machine = createMachine(
       over: { type: 'final' },
     },
     on: {
-      answer: append('answers', ({ token, user }) => ({ token, by: nameOf(user) })),
+      answer: append('answers', ({ token, user, ...rest }, met) => ({
+        token,
+        by: nameOf(user),
+        ...(!mayPlay(met.context, user, met.hasTag('public')) && { isForbidden: true }),
+        ...(Reflect.ownKeys(rest).length > 1 && { isMarked: true }),
+      })),
       'mesh.joined': append('visits', ({ user }) => ({ isJoin: true, user })),
       'mesh.left': [
         { guard: 'endsWithLeave', target: '.over' },
