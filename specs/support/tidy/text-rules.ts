@@ -73,6 +73,7 @@ const OTHER_READS: Readonly<Record<string, Readonly<Record<string, number>>>> = 
     'cli/safe-folder.ts': 1,
     'coordinator/attest/tsm-report.ts': 1,
     'coordinator/attested-tls/exchange.ts': 2,
+    'library/storage/keyed/announce.ts': 1,
     'workload/hosts-file.fs.ts': 2,
     'workload/image/users.ts': 1,
     'workload/process/control-groups.ts': 1,
