@@ -12,7 +12,7 @@ import type { Cell, Delivery } from '../delivery/cell.ts';
 import { isCommand } from '../delivery/commands.ts';
 import { codedCause } from '../exit-reason.ts';
 import { childPathOf } from '../xstate/child-machines.ts';
-import { isOwn } from '../xstate/shape.ts';
+import { internals, isMachine, isOwn } from '../xstate/shape.ts';
 import type { AwaitedEvent } from './acknowledgements.ts';
 import type { StepMarks } from './commit.ts';
 import type { DurableActor } from './durable-actor.ts';
@@ -35,8 +35,8 @@ export class OutsideSteps {
   /** The step that is running. */
   open: OutsideStep | undefined = undefined;
   readonly #actor: DurableActor;
-  #steps: OutsideStep[] = [];
-  #whenFinal: (() => void)[] = [];
+  readonly #steps: OutsideStep[] = [];
+  readonly #whenFinal: (() => void)[] = [];
   #isRepeating = false;
   #takeBacks = 0;
 
@@ -51,11 +51,17 @@ export class OutsideSteps {
     else {
       if (this.#steps.length === 0 && this.#actor.defersEffects) data.endShadow();
       const marks = commit.stepMarks;
-      const [awaited, failure] = [undefined, undefined];
-      this.open = { cell, input, marks, undoLog: [], awaited, failure, isLast: false };
+      this.open = {
+        cell,
+        input,
+        marks,
+        undoLog: [],
+        awaited: undefined,
+        failure: undefined,
+        isLast: false,
+      };
     }
-    data.step++;
-    data.isDoubtful = false;
+    data.beginStep();
   }
 
   /** The steps of a thread happen elsewhere. */
@@ -86,8 +92,16 @@ export class OutsideSteps {
 
     step.isLast ||= this.#isRepeating || data.isDoubtful || data.isLarge || commit.isUnwritable;
     if (step.isLast) commit.seal();
-    // Its effects have run, so it must not be repeated.
-    else if (!defersEffects) this.sealed();
+    // A step whose effects have run must not be repeated.
+    else if (!defersEffects || this.#isHarmless(step)) this.sealed();
+  }
+
+  /** Whether the step has only changed a state and a few short values. A backlog of those keeps no undo in memory. */
+  #isHarmless({ cell, undoLog }: OutsideStep): boolean {
+    const { data } = this.#actor;
+    if (this.#steps.length > 1 || undoLog.length > 1 || data.hasBulk || data.hasShadow)
+      return false;
+    return isMachine(internals(cell.actor).logic);
   }
 
   /** Returns false if the steps were repeated, to find out which of them changes data in place. */
@@ -131,7 +145,7 @@ export class OutsideSteps {
   /** Called when the state has been serialized. */
   sealed(): void {
     if (this.#steps.length === 0) return;
-    this.#steps = [];
+    this.#steps.length = 0;
     if (this.#whenFinal.length > 0) for (const task of this.#whenFinal.splice(0)) task();
   }
 

@@ -16,6 +16,9 @@ const SMALL_VALUES = 200;
 /** A shadow keeps the data of all its steps in memory, so it ends at this size. */
 const VALUES_MAX = 2_000_000;
 
+/** A large shadow is used again until replaced data has made it this many times its first size. */
+const GROWTH_MAX = 8;
+
 interface StepChanges {
   readonly step: number;
   readonly changes: readonly Change[];
@@ -28,9 +31,13 @@ export class OwnData {
   step = 0;
   /** Set if the current step has added a value that may not be storable. */
   isDoubtful = false;
+  /** See `Copier.hasBulk`. */
+  hasBulk = false;
   readonly #actor: DurableActor;
   #shadow: Shadow | undefined = undefined;
   #shadowStep = 0;
+  /** The last shadow, if it is large and still true. It is weak, so that an idle actor's data is not in memory twice. */
+  #spare: WeakRef<Shadow> | undefined = undefined;
   /** The changes that a waiting effect must not see, oldest first. */
   #hidden: StepChanges[] = [];
   /** While effects run, the number of `#hidden` that they see. */
@@ -46,8 +53,29 @@ export class OwnData {
     return this.#shadow !== undefined && this.#shadow.size > VALUES_MAX;
   }
 
+  beginStep(): void {
+    this.step++;
+    this.isDoubtful = this.hasBulk = false;
+  }
+
+  #note({ isDoubtful, hasBulk }: Copier): void {
+    this.isDoubtful ||= isDoubtful;
+    this.hasBulk ||= hasBulk;
+  }
+
   #newShadow(): Shadow {
-    return new Shadow(this.#actor.serializer.splitter !== undefined);
+    const spare = this.#hidden.length === 0 ? this.#spare?.deref() : undefined;
+    return spare ?? new Shadow(this.#actor.serializer.splitter !== undefined);
+  }
+
+  /** Returns what has changed in place, if anything has. */
+  #changesIn(shadow: Shadow): Change[] | undefined {
+    const changes = shadow.changes();
+    const { size, firstSize } = shadow;
+    if (changes || size <= SMALL_VALUES || size > Math.min(GROWTH_MAX * firstSize, VALUES_MAX))
+      this.#spare = undefined;
+    else if (this.#spare?.deref() !== shadow) this.#spare = new WeakRef(shadow);
+    return changes;
   }
 
   /** Called for a machine that starts with a context which does not come straight from its record. */
@@ -56,7 +84,7 @@ export class OwnData {
     if (snapshot?.status !== 'active' || !snapshot.context) return;
     const copier = new Copier(this.#shadow);
     const context = copier.copy(snapshot.context);
-    this.isDoubtful ||= copier.isDoubtful;
+    this.#note(copier);
     // Actors may share their initial snapshot.
     setSnapshot(internals(actor), { ...snapshot, context } as never);
   }
@@ -80,7 +108,7 @@ export class OwnData {
     // The step's actions keep the original, in which they can find the objects of their event.
     const context = copier.copyContext(snapshot, before);
     if (context !== snapshot.context) Reflect.set(snapshot, 'context', context);
-    this.isDoubtful ||= copier.isDoubtful;
+    this.#note(copier);
   }
 
   /** Whether the shadow must end with the current step. Steps that can be repeated may share one. */
@@ -97,25 +125,30 @@ export class OwnData {
    */
   endShadow(): { readonly undo: () => void; readonly isShared: boolean } | undefined {
     const shadow = this.#shadow;
-    const changes = shadow?.changes();
+    const changes = shadow && this.#changesIn(shadow);
     this.#shadow = undefined;
     if (changes === undefined) return undefined;
 
     const copier = new Copier(shadow);
     for (const { container, contents } of changes) copier.copyItems(container, contents);
-    this.isDoubtful ||= copier.isDoubtful;
+    this.#note(copier);
 
     const entry = { step: this.step, changes };
     if (this.#actor.commit.hasWaitingEffects) this.#hidden.push(entry);
     const undo = (): void => {
       if (this.#hidden.at(-1) === entry) this.#hidden.pop();
-      for (const change of changes) reverse(change);
+      this.#spare = undefined;
+      changes.forEach(reverse);
     };
     return { undo, isShared: this.#shadowStep !== this.step };
   }
 
+  get hasShadow(): boolean {
+    return this.#shadow !== undefined;
+  }
+
   get hasHiddenChanges(): boolean {
-    return this.#hidden.length > 0 || this.#shadow !== undefined;
+    return this.#hidden.length > 0 || this.hasShadow;
   }
 
   /** Takes back the changes of all steps that have waiting effects. */
@@ -137,6 +170,7 @@ export class OwnData {
     this.#checkActions();
     if (this.#hidden.length === 0) return;
     this.showStep(Infinity);
+    this.#spare = undefined;
     this.#hidden = this.#actor.commit.hasWaitingEffects ? this.#hidden.slice(passed) : [];
   }
 
@@ -150,7 +184,7 @@ export class OwnData {
   /** An action runs after the commit, so its change would be lost or stored by chance. */
   #checkActions(): void {
     const actions = this.#actions;
-    const changes = actions?.shadow.changes();
+    const changes = actions && this.#changesIn(actions.shadow);
     this.#actions = undefined;
     if (!actions || !changes) return;
 

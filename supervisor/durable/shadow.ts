@@ -16,6 +16,7 @@ type Fields = Record<string, unknown>;
 export class Shadow {
   /** The number of values that it holds. */
   size = 0;
+  firstSize = 0;
   readonly #containers: Container[] = [];
   readonly #contents: Container[] = [];
   readonly #skipsFrozen: boolean;
@@ -38,10 +39,11 @@ export class Shadow {
     } catch {
       // The data has a cycle or a getter that throws, so storing it fails too.
     }
+    this.firstSize ||= this.size;
   }
 
   #add(data: unknown, known: unknown, isFirst: boolean, depth: number): void {
-    if (!isContainer(data) || (isFirst ? this.#isSkipped(data) : this.has(data))) return;
+    if (this.#isSkipped(data) || !isContainer(data) || (!isFirst && this.has(data))) return;
     if (depth > DEPTH_MAX) throw new RangeError('The data is nested too deeply.');
     const contents = shallowCopyOf(data);
     this.#containers.push(data);
@@ -53,7 +55,7 @@ export class Shadow {
       this.size += contents.length;
       for (let at = 0; at < contents.length; at++) {
         const item = contents[at];
-        if (typeof item === 'object' && item !== items[at])
+        if (item !== items[at] && typeof item === 'object')
           this.#add(item, items[at], isFirst, depth + 1);
       }
     } else if (contents instanceof Map || contents instanceof Set) {
@@ -68,8 +70,8 @@ export class Shadow {
       }
   }
 
-  #isSkipped(container: object): boolean {
-    return this.#skipsFrozen && Object.isFrozen(container);
+  #isSkipped(data: unknown): boolean {
+    return this.#skipsFrozen && Object.isFrozen(data);
   }
 
   has(container: object): boolean {
@@ -115,7 +117,8 @@ function isSame(container: Container, contents: Container): boolean {
 
 function hasSameItems(items: readonly unknown[], others: readonly unknown[]): boolean {
   if (items.length !== others.length) return false;
-  for (let at = 0; at < items.length; at++) if (!Object.is(items[at], others[at])) return false;
+  for (let at = 0; at < items.length; at++)
+    if (items[at] !== others[at] && !Object.is(items[at], others[at])) return false;
   return true;
 }
 

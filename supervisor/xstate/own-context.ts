@@ -11,6 +11,7 @@ export type Container = unknown[] | Fields | Map<unknown, unknown> | Set<unknown
 export const DEPTH_MAX = 200;
 /** Longer arrays are not searched for named properties, which would take a string per index. */
 const SEARCHED_LENGTH_MAX = 16;
+const SHORT_CHARS = 200;
 const BUILT_IN: readonly unknown[] = [Map.prototype, Set.prototype, Date.prototype];
 
 /** Other objects, such as a client, an error or a child's snapshot, stay shared. */
@@ -38,6 +39,8 @@ const { __lookupGetter__: getterOf } = Object.prototype as {
 export class Copier {
   /** Set if the data has a value that may not be storable. */
   isDoubtful = false;
+  /** Set if the data has a container or a long text, which only its record shows to be storable. */
+  hasBulk = false;
   readonly #own: { has(container: object): boolean } | undefined;
   #copies: Map<object, Container> | undefined = undefined;
 
@@ -50,8 +53,11 @@ export class Copier {
   copy(value: unknown, old?: unknown, depth = 0): unknown {
     if (!isContainer(value) || depth > DEPTH_MAX) {
       this.isDoubtful ||= !isSurelyStorable(value);
+      this.hasBulk ||=
+        typeof value === 'string' ? value.length > SHORT_CHARS : Object(value) === value;
       return value;
     }
+    this.hasBulk = true;
     const known = this.#copies?.get(value) ?? (this.#own?.has(value) && value);
     if (known) return known;
 
