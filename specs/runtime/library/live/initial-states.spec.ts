@@ -13,7 +13,7 @@ const gameWith = (draw) =>
       states: {
         lobby: { on: { add: 'playing', end: 'over' } },
         playing: {},
-        over: { type: 'final' },
+        over: { type: 'final', entry: 'note' },
       },
     },
     { actors: { idle: fromCallback(() => {}) } },
@@ -93,10 +93,15 @@ describe("a page before its actor's first event", () => {
 
   it('gets no made-up value if the actor finishes at once, without a stored context', async () => {
     const spec = { resume: { from: 'snapshot', beginAnew: () => undefined } };
-    await using rooms = await startRooms({ logic: gameWith(Math.random), view, spec });
+    let real;
+    const logic = gameWith(Math.random).provide({
+      actions: { note: ({ context }) => (real = context.code) },
+    });
+    await using rooms = await startRooms({ logic, view, spec });
     const host = await livePage(rooms, 'host');
     await host.send({ type: 'end' });
     await until(() => host.getSnapshot().status === 'done');
-    expect(host.seen.filter(({ context }) => context)).toEqual([]);
+    // The actor's start may be committed on its own.
+    expect(host.seen.filter(({ context }) => context && context.code !== real)).toEqual([]);
   });
 });
