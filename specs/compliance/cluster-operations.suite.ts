@@ -128,7 +128,7 @@ export function clusterOperationsSuite(start) {
     ]);
   });
 
-  it('deletes an actor, and keeps its queued messages as dead letters', async () => {
+  it('deletes an actor with its queued messages', async () => {
     const tree = await start(shopOf());
     await tree.sendDurably(ORDER, add(1), WAIT);
     await itemsOf(tree, ORDER);
@@ -136,22 +136,22 @@ export function clusterOperationsSuite(start) {
     for (const item of [2, 3]) await tree.sendDurably(ORDER, add(item), { ...WAIT, id: `${item}` });
     expect(await tree.cluster.delete(ORDER)).toEqual(ONE);
     expect([await tree.read(ORDER), await tree.cluster.count(POOL)]).toEqual([undefined, []]);
-    const dead = await tree.cluster.deadLetters(POOL);
-    expect(dead.map(({ event }) => event)).toEqual([add(2), add(3)]);
-    expect(await tree.cluster.deadLetters(ORDER, { after: dead[0].seq })).toHaveLength(1);
-    expect(await tree.cluster.replay(ORDER)).toMatchObject({ applied: 2 });
-    expect(await itemsOf(tree, ORDER)).toEqual([2, 3]);
+    expect(await tree.cluster.deadLetters(POOL)).toEqual([]);
+    expect(await itemsOf(tree, ORDER)).toEqual([]);
   });
 
-  it('keeps the dead letters of an actor if its deletion is repeated', async () => {
+  it("pages through dead letters, and deletes only an actor's own with it", async () => {
     const tree = await start(shopOf());
-    await settle(tree, [ORDER]);
-    await sendAll(tree, [ORDER], { type: 'crash' });
+    const other = `${ORDER}0`;
+    await settle(tree, [ORDER, other]);
+    await sendAll(tree, [ORDER, ORDER, other], { type: 'crash' });
     await delivered(tree);
+    const [{ seq }] = await tree.cluster.deadLetters(ORDER);
+    expect(await tree.cluster.deadLetters(ORDER, { after: seq })).toHaveLength(1);
     await tree.cluster.delete(ORDER);
 
     expect(await refusal(tree.cluster.delete(ORDER))).toBe('MESH_ERR_CLUSTER_NOT_FOUND');
-    expect(pathsOf(await tree.cluster.deadLetters(POOL))).toEqual([ORDER]);
+    expect(pathsOf(await tree.cluster.deadLetters(POOL))).toEqual([other]);
   });
 
   it('deletes the event ids and quarantined snapshots of an actor, and notifies its subscribers', async () => {

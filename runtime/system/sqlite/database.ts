@@ -96,6 +96,11 @@ export class Database {
     return this.#connection.isOpen;
   }
 
+  /** See `deferCheckpoints`. */
+  get defersCheckpoints(): boolean {
+    return this.use(() => this.pragma('wal_autocheckpoint')) === 0;
+  }
+
   get isTransaction(): boolean {
     return this.#connection.isTransaction;
   }

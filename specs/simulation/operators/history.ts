@@ -1,6 +1,7 @@
 /** Plays one generated history on a tree and on the oracle, and compares them after each move. */
 import { isDeepStrictEqual, inspect } from 'node:util';
 import { keyed } from '../../../runtime/actors.ts';
+import { applyTo, selectionOf } from '../../../runtime/library/storage/keyed/selection.ts';
 import { WeightedDice } from '../releases/grammar/dice.ts';
 import {
   DAY_MS,
@@ -42,6 +43,7 @@ const FEATURES = [
   'editedField',
   'repair',
   'idleness',
+  'confirmation',
 ] as const;
 const PLAIN_SEEDS = 50;
 
@@ -112,7 +114,8 @@ class History {
           pause: 1,
           retry: 2,
           ...(this.#features.has('longPause') && { pauseForLong: 4, resume: 2 }),
-          ...(this.#features.has('deleteOne') && { deleteOne: 3, replay: 3 }),
+          ...(this.#features.has('deleteOne') && { deleteOne: 3, late: 4, replay: 3 }),
+          ...(this.#features.has('confirmation') && { deleteConfirmed: 3 }),
           ...(this.#features.has('repair') && { repair: 2 }),
         });
         await this.#moves[move]();
@@ -128,11 +131,13 @@ class History {
     events: () => this.#sendEvents(),
     release: () => this.#release(),
     delete: () => this.#delete(),
+    deleteConfirmed: () => this.#deleteConfirmed(),
     pause: () => this.#pause(),
     retry: () => this.#retryRequest(),
     pauseForLong: () => this.#withActor((key) => this.#pauseForLong(key)),
     resume: () => this.#resumeAll(),
     deleteOne: () => this.#withActor((key) => this.#deleteOne(key)),
+    late: () => this.#withActor((key) => this.#sendLate(key)),
     replay: () => this.#replay(),
     repair: () => this.#withActor((key) => this.#repair(key)),
   };
@@ -337,6 +342,46 @@ class History {
     for (const key of old) model.delete(key);
   }
 
+  /** The actors move on while the operator reads the count. */
+  async #deleteConfirmed(): Promise<void> {
+    await this.#cleanUp();
+    const [model, { cluster }, query] = [this.#model, this.#tree, this.#anyQuery()];
+    const matching = () => model.keys.filter((key) => model.isIn(key, query));
+    const target = { supervisor: SUPERVISOR, state: this.#named(textOf(query)) };
+    const bulk = { command: 'delete', target } as const;
+    this.trace.push(`count ${JSON.stringify(target)}`);
+    const only = await this.#call(selectionOf(cluster, bulk));
+    expectEqual('confirm', 'the counted actors', only, matching().map(pathOf));
+
+    await this.#sendEvents();
+    const confirmed = matching().filter((key) => only.includes(pathOf(key)));
+    if (confirmed.length < matching().length) this.reached.add('a match after the count');
+    this.trace.push('confirm the deletion');
+    const report = await this.#call(applyTo(cluster, bulk, { only }));
+    const applied = confirmed.length;
+    expectEqual('confirm', 'the report', report, {
+      applied,
+      skipped: only.length - applied,
+      queued: 0,
+    });
+    for (const key of confirmed) model.delete(key);
+  }
+
+  /** Finishes an actor, and sends it an event that becomes a dead letter. */
+  async #sendLate(key: string): Promise<void> {
+    const model = this.#model;
+    if (model.isPaused(key)) return;
+    this.trace.push(`finish ${key}, and send it a late event`);
+    if (!model.isFinished(key)) {
+      model.send(key, { type: 'finish' }, 'sendDurably');
+      await this.#call(this.#send(key, { type: 'finish' }, 'sendDurably'));
+    }
+
+    const event = { type: 'tag', tag: this.#dice.pick(TAGS) };
+    model.deadLetters.push([key, { event, way: 'send' }]);
+    await this.#call(this.#send(key, event, 'send'));
+  }
+
   /** Pauses a group, and resumes it at once. Neither changes an age. */
   async #pause(): Promise<void> {
     await this.#cleanUp();
@@ -390,6 +435,8 @@ class History {
   /** The actor's event ids are deleted too, so an old request starts a new actor. */
   async #deleteOne(key: string): Promise<void> {
     this.trace.push(`delete ${key}`);
+    if (this.#model.deadLetters.some(([one]) => one === key))
+      this.reached.add('a deleted dead letter');
     await this.#call(this.#tree.cluster.delete(pathOf(key)));
     this.#model.delete(key);
     if (this.#dice.chance(0.5)) return this.#replay();
@@ -577,6 +624,7 @@ class History {
       `the log of ${key}`,
       entries
         .filter(({ from }) => from === 'send' || from === 'ask')
+        .filter(({ unhandled }) => !unhandled?.startsWith('dead letter'))
         .map(({ atMs, from, event }) => [minuteOf(atMs), from, event]),
       model
         .loggedOf(key)

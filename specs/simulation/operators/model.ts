@@ -46,7 +46,7 @@ const leavesOf = (value, above = ''): string[] => {
 
 export class Model {
   steps: Step[] = [];
-  /** The keys and events of the messages whose actor was deleted. */
+  /** The keys and events of the messages that came after their actor had finished. */
   deadLetters: (readonly [key: string, input: Step['input']])[] = [];
   readonly #lives = new Map<string, Life>();
   readonly #root: Node;
@@ -177,7 +177,7 @@ export class Model {
   }
 
   delete(key: string): void {
-    for (const { input } of this.queueOf(key) ?? []) this.deadLetters.push([key, input]);
+    this.deadLetters = this.deadLetters.filter(([other]) => other !== key);
     this.expire(key);
     this.steps = this.steps.filter((step) => step.key !== key);
   }

@@ -58,7 +58,10 @@ function specOf(failure: Failure, world: World, isBroken: () => boolean) {
       succeed: fromPromise(async () => {}),
       payment: fromPromise(async () => {}),
       consume: fromPromise(() => new Promise(() => {})),
-      child: setup({}).createMachine({ entry: sendParent({ type: 'report' }) }),
+      // Without the delay, the failure would reject the event that starts the child.
+      child: setup({}).createMachine({
+        after: { 10: { actions: sendParent({ type: 'report' }) } },
+      }),
     },
     actions: {
       crash: check,

@@ -54,13 +54,12 @@ describe('a stored dead letter', () => {
     expect(tree.lines).toEqual([expect.stringContaining(`event ${type} `)]);
   });
 
-  it('is logged if its actor is deleted, and keeps the type of its id in a replay', async () => {
+  it('keeps the type of its id in a replay', async () => {
     await using tree = await start();
     await itemsOf(tree, ORDER);
+    await tree.sendDurably(ORDER, { type: 'crash' }, { id: 'a' });
+    await tree.settle();
     await tree.cluster.pause(ORDER);
-    await tree.sendDurably(ORDER, add(1), { id: 'a' });
-    await tree.cluster.delete(ORDER);
-    expect(tree.lines).toEqual([expect.stringContaining('event add ')]);
 
     await tree.cluster.replay(ORDER);
     await expect(tree.ask(ORDER, { type: 'get' }, { id: 'a' })).rejects.toMatchObject({

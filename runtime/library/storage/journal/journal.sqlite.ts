@@ -16,10 +16,12 @@ import {
   type JournalWrite,
   type QuarantinedRecord,
 } from '../../../../supervisor/index.ts';
+import { rootOf } from '../../../../supervisor/former-paths.ts';
 import { isHead, partChanges, type Parts } from '../../../../supervisor/durable/parts.ts';
 import type { LoggedWrite } from '../../../../supervisor/durable/step-log.ts';
 import { typeHashesIn, withTypeHashes } from '../../../../supervisor/durable/type-hash.ts';
 import { Database } from '../../../system/sqlite/database.ts';
+import { Eraser } from './eraser.ts';
 import { createSplitter, isTable, joinParts, partRows } from './stored-parts.ts';
 import { fields } from '../../../../machines/kernel/unknown-keys.ts';
 import { checkOptions } from '../../../system/check-options.ts';
@@ -67,7 +69,7 @@ export function openJournal(options: SqliteJournalOptions): Journal {
   });
   isOpen = true;
   try {
-    return db.use(() => new SqliteJournal(db));
+    return db.use(() => new SqliteJournal(db, path !== ':memory:'));
   } catch (error) {
     db.close();
     throw error;
@@ -80,6 +82,11 @@ export function openJournal(options: SqliteJournalOptions): Journal {
  */
 export const databaseOf = (journal: Journal): Database | undefined =>
   journal instanceof SqliteJournal ? journal.db : undefined;
+
+/** Removes the bytes of the deleted actors from the file of a journal from `openJournal`. */
+export function eraseDeleted(journal: Journal | undefined): void {
+  if (journal instanceof SqliteJournal) journal.eraser?.request();
+}
 
 /** Quarantines entries of a journal from `openJournal`, and commits `writes` in the same transaction. */
 export const replaceEntries = (
@@ -161,6 +168,8 @@ const isIntact = ({ path, kind, record, ids, crc }: Row): boolean =>
 class SqliteJournal implements Journal {
   readonly db: Database;
   readonly createSplitter = createSplitter;
+  /** Undefined for a journal in memory. */
+  readonly eraser: Eraser | undefined;
   /** The paths that have parts. The reference to the last written ones must not keep them in memory. */
   readonly #parts = new Map<string, WeakRef<Parts> | undefined>();
   readonly #selectContent: ReturnType<Database['statement']>;
@@ -172,8 +181,12 @@ class SqliteJournal implements Journal {
   /** Caches the last row read. Rows never change, and starting an actor reads its row twice. */
   #lastRead: { readonly seq: number; readonly row: Row | undefined } | undefined;
 
-  constructor(db: Database) {
+  constructor(db: Database, isFile: boolean) {
     this.db = db;
+    if (isFile) {
+      db.pragma('secure_delete = ON');
+      this.eraser = new Eraser(db, () => this.#index.hasObsoleteRows && this.#compact());
+    }
     // Files created by older releases lack this index.
     db.exec('CREATE INDEX IF NOT EXISTS quarantine_path ON quarantine (path, seq)');
     // A restart reads every row, and SQLite returns arrays faster than objects.
@@ -250,6 +263,25 @@ class SqliteJournal implements Journal {
     if (this.#index.live.has(path)) this.#append([rowOf(path, 'forget')]);
   }
 
+  /** See `LoggingJournal.erase`. */
+  erase(path: string): void {
+    const { db } = this;
+    const dead = `${rootOf(path)}//dead/${path}/`;
+    const letters = this.paths(dead).filter((note) => !note.includes('/', dead.length));
+    const notes = [...letters, `${rootOf(path)}//ended/${path}`];
+
+    const stored = notes.filter((note) => this.#index.live.has(note));
+    this.#append(
+      stored.map((note) => rowOf(note, 'forget')),
+      () => {
+        // Keyed actors in the same file may have sent it events.
+        for (const table of ['quarantine', 'mesh_dead_letter'].filter((name) => isTable(db, name)))
+          db.statement(`DELETE FROM ${table} WHERE path = ?`).run(path);
+      },
+    );
+    this.eraser?.request();
+  }
+
   quarantine(path: string, code: string, atMs: number): void {
     this.replace([path], [], code, atMs);
   }
@@ -302,6 +334,7 @@ class SqliteJournal implements Journal {
   }
 
   close(): void {
+    this.eraser?.close();
     this.db.close();
   }
 
@@ -412,6 +445,10 @@ class JournalIndex {
   #chars = 0;
   #liveRows = 0;
   #liveChars = 0;
+
+  get hasObsoleteRows(): boolean {
+    return this.#rows > this.live.size;
+  }
 
   /** Whether most of the file is obsolete. */
   get isWasteful(): boolean {

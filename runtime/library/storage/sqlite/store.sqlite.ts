@@ -7,7 +7,6 @@ import type { Clock } from '../../../../machines/kernel/clock.ts';
 import { clusterError } from '../../../../supervisor/keyed/errors.ts';
 import { kindAt, slotOf } from '../../../../supervisor/keyed/kind.ts';
 import {
-  DELETED,
   ID_PREFIX,
   LASTING_SUSPENSIONS,
   RELEASED,
@@ -43,7 +42,7 @@ import {
 import type { Parts } from '../../../../supervisor/durable/parts.ts';
 import { isOutcomeEntry } from '../../../../supervisor/durable/outcomes.ts';
 import { QUARANTINED_MAX, type Journal } from '../../../../supervisor/index.ts';
-import { databaseOf, openJournal } from '../journal/journal.sqlite.ts';
+import { databaseOf, eraseDeleted, openJournal } from '../journal/journal.sqlite.ts';
 import { createSplitter, partRows } from '../journal/stored-parts.ts';
 import { rowsOf } from '../keyed/attempt-rows.ts';
 import { SEQ_MAX, backlogSql } from '../keyed/backlog.ts';
@@ -69,6 +68,7 @@ import { outcomesAmong, outcomesSql } from '../keyed/outcomes.ts';
 import { firstPage, recordPage } from '../keyed/pages.ts';
 import { endedIn, forgetVisitsSql, presenceStore } from '../keyed/presence.ts';
 import { dueSql, promisedSql, retentionJson, type ExpiringTable } from '../keyed/retention.ts';
+import { CLEARED, HAS_PATH, tablesByPath } from '../keyed/tables.ts';
 
 /**
  * The same tables as in `schema.postgres.ts`. They are added when a journal first gets keyed
@@ -108,6 +108,7 @@ const SCHEMA = `
   CREATE TABLE IF NOT EXISTS mesh_command (
     seq INTEGER PRIMARY KEY AUTOINCREMENT, slot INTEGER, path TEXT, command TEXT, result TEXT, at REAL);
   CREATE INDEX IF NOT EXISTS mesh_command_open ON mesh_command (seq) WHERE result IS NULL;
+  CREATE INDEX IF NOT EXISTS mesh_command_path ON mesh_command (path) WHERE ${HAS_PATH};
   CREATE TABLE IF NOT EXISTS mesh_attempt (path TEXT PRIMARY KEY, slot INTEGER, attempts INTEGER);
   CREATE TABLE IF NOT EXISTS mesh_outcome (address TEXT PRIMARY KEY, path TEXT, id TEXT, outcome TEXT,
     UNIQUE (path, id), FOREIGN KEY (path, id) REFERENCES mesh_id ON DELETE CASCADE);
@@ -282,18 +283,6 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     }
 
     if (changes.lifted.length > 0) lift(`path IN ${LIST}`, JSON.stringify(changes.lifted));
-    if (changes.deleted.length > 0) {
-      const paths = JSON.stringify(changes.deleted);
-      const firstRows = `SELECT min(seq), path, event FROM mesh_mail WHERE path IN ${LIST} GROUP BY path LIMIT ${SHOWN_MAX}`;
-      changes.abandoned.push(...all<StoredMessage>(firstRows, paths));
-      const mailRows = `SELECT path, event FROM mesh_mail WHERE path IN ${LIST} ORDER BY seq`;
-      for (const { path, event } of prepared(mailRows).iterate(paths))
-        deadLetter(path as string, event as string, DELETED);
-      for (const table of ['mail', 'actor', 'state', 'hold', 'quarantine', 'id'])
-        run(`DELETE FROM mesh_${table} WHERE path IN ${LIST}`, paths);
-      if (hasLog) run(`DELETE FROM mesh_event WHERE path IN ${LIST}`, paths);
-    }
-
     for (const { path, rev } of changes.expired) {
       if (!run(`DELETE FROM mesh_actor AS a WHERE path = ? AND ${REV} = ?`, path, rev))
         throw new StaleCommit();
@@ -304,6 +293,14 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     for (const { seq, result } of changes.results)
       if (!run('UPDATE mesh_command SET result = ? WHERE seq = ? AND result IS NULL', result, seq))
         throw new StaleCommit();
+  };
+
+  const deleteActors = (deleted: readonly string[]): void => {
+    const paths = JSON.stringify(deleted);
+    for (const table of tablesByPath(hasLog))
+      run(`DELETE FROM ${table} WHERE path IN ${LIST}`, paths);
+    const finished = `path IN ${LIST} AND ${HAS_PATH} AND result IS NOT NULL`;
+    run(`UPDATE mesh_command SET ${CLEARED} WHERE ${finished}`, paths);
   };
 
   /** Returns the result of a commit that must write nothing, or else `open`. */
@@ -619,21 +616,28 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         run('INSERT OR REPLACE INTO mesh_release VALUES (?, ?)', path, JSON.stringify(release));
       }),
 
-    commit: (node, number, changes) =>
-      atomic((): CommitResult => {
-        const fence = passFence(node, number, changes);
-        if (fence !== 'open') return fence;
+    async commit(node, number, changes) {
+      const { deleted } = changes;
+      try {
+        const result = db.transaction((): CommitResult => {
+          const fence = passFence(node, number, changes);
+          if (fence !== 'open') return fence;
 
-        commitActors(changes);
-        commitMessages(changes);
-        commitSupervision(changes);
-        writeOptionalRows(run, changes);
-        commitOperations(node, changes);
-        return 'committed';
-      }).catch((error: unknown) => {
+          commitActors(changes);
+          commitMessages(changes);
+          commitSupervision(changes);
+          writeOptionalRows(run, changes);
+          commitOperations(node, changes);
+          if (deleted.length > 0) deleteActors(deleted);
+          return 'committed';
+        });
+        if (deleted.length > 0) eraseDeleted(journal);
+        return result;
+      } catch (error) {
         if (error instanceof StaleCommit) return 'stale';
         throw error;
-      }),
+      }
+    },
 
     cleanUp: (nowMs, rules = [], own = []) =>
       atomic(() => {

@@ -21,7 +21,10 @@ const COMMANDS = {
   retry: ['Retry', 'Actors restart from their last commit now. Paused actors are skipped.'],
   replay: ['Replay', 'Dead letters are queued again, unless they were resent with the same id.'],
   repair: ['Repair', 'The old snapshot is quarantined. A suspended actor stays suspended.'],
-  delete: ['Delete', 'The state is deleted permanently. Queued messages become dead letters.'],
+  delete: [
+    'Delete',
+    'The state, queued messages, dead letters and event log are deleted permanently.',
+  ],
 } as const;
 
 const CommandButton = (order: KeyedCommand) => (
