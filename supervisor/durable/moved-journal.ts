@@ -113,6 +113,7 @@ export function movedJournal(
     }),
     carries: (path) => journal.carries?.(toStored(path)) ?? false,
     forget: (path) => journal.forget(storedName(path)),
+    erase: (path) => journal.erase?.(storedName(path)),
     quarantine: (path, ...rest) => journal.quarantine(storedName(path), ...rest),
     restore: (path, atMs) => journal.restore(storedName(path), atMs),
     quarantined: () => journal.quarantined().map((row) => ({ ...row, path: toCurrent(row.path) })),

@@ -39,6 +39,8 @@ export interface StateTimer {
 export interface LoggingJournal extends Journal {
   /** Set if the journal stores the `split` of a write instead of its `record`. */
   readonly createSplitter?: (() => Splitter) | undefined;
+  /** Deletes what a removed actor has left: its dead letters, event IDs, quarantined records and bytes. */
+  erase?(path: string): void;
   logFor?(path: string): StepLog | undefined;
   stateTimerFor?(path: string, undo: Undo): StateTimer | undefined;
 }

@@ -140,11 +140,7 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
     load: (actors) => store.load(stored(actors)).then(current),
     paths: async (supervisor, after) =>
       (await store.paths(toStored(supervisor), toStored(after))).map(toCurrent),
-    async commit(node, number, changes) {
-      const result = await store.commit(node, number, storedChanges(changes, toStored));
-      changes.abandoned.push(...current(changes.abandoned.splice(0)));
-      return result;
-    },
+    commit: (node, number, changes) => store.commit(node, number, storedChanges(changes, toStored)),
     cleanUp: (nowMs, rules, retention = []) =>
       store.cleanUp(
         nowMs,

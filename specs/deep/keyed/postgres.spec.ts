@@ -558,10 +558,9 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
 
       await tree.cluster.pause(ORDER);
       await send('work', 'c', { client });
-      await tree.cluster.delete(ORDER);
       tree.send('shop/plain', { type: 'tell', to: 'shop/order/a\0b', item: 1 });
-      await until(async () => (await tree.cluster.deadLetters('shop/order')).length === 2);
-      for (const line of [/work.*BEGIN/, /work.*dead letter/])
+      await until(async () => (await tree.cluster.deadLetters('shop/order')).length === 1);
+      for (const line of [/work.*BEGIN/, /add.*dead letter/])
         expect(lines).toContainEqual(expect.stringMatching(line));
     });
 

@@ -6,22 +6,19 @@ import type { Journal, Logger } from '../../../../supervisor/index.ts';
 import { CLEANED_MAX, SLOTS } from '../../../../supervisor/keyed/store.ts';
 import { databaseOf } from '../journal/journal.sqlite.ts';
 import { isTable } from '../journal/stored-parts.ts';
+import { TABLES, tablesByPath } from '../keyed/tables.ts';
 import type { PostgresJournal } from '../postgres/postgres-journal.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
 
-/** The tables with rows for an actor. Outcomes are deleted with their IDs, and calls and fields with their actor. */
-const BY_PATH = ['mail', 'command', 'id', 'dead_letter', 'quarantine', 'hold', 'state', 'actor'];
-/** A journal may lack these. */
-const OPTIONAL = ['event', 'failure'];
 const BY_SLOT = ['attempt', 'indexed', 'survey', 'slot'];
 /** Leaves out the actors of another supervisor below the same path. */
 const MEMBERS = `path > $1 || '/' AND path < $1 || '0' AND substr(path, length($1) + 2) NOT LIKE '%/%'`;
 
 /** Each of these is repeated until it deletes nothing. */
-const batches = (optional: readonly string[]) =>
-  [...BY_PATH, ...optional].map(
-    (table) => `DELETE FROM @.mesh_${table} WHERE path IN (
-    SELECT path FROM @.mesh_${table} WHERE ${MEMBERS} LIMIT ${CLEANED_MAX})`,
+const batches = (hasLog: boolean) =>
+  [...TABLES.cleared, ...tablesByPath(hasLog)].map(
+    (table) => `DELETE FROM @.${table} WHERE path IN (
+    SELECT path FROM @.${table} WHERE ${MEMBERS} LIMIT ${CLEANED_MAX})`,
   );
 const UNREGISTER = [
   ...BY_SLOT.map(
@@ -42,7 +39,7 @@ export async function dropInSqlite(db: Database, kind: string): Promise<void> {
   const run = (sql: string) =>
     db.statement(sql.replaceAll('@.', '').replaceAll('$1', '?1')).run(kind).changes;
 
-  for (const sql of batches(OPTIONAL.filter((name) => db.use(() => isTable(db, `mesh_${name}`)))))
+  for (const sql of batches(db.use(() => isTable(db, 'mesh_event'))))
     while (db.transaction(() => run(sql)) > 0) await nextTurn();
   db.transaction(() => UNREGISTER.forEach(run));
 }
@@ -56,11 +53,8 @@ export async function dropInPostgres({ url, schema }: PostgresJournal, kind: str
   };
 
   try {
-    const existing = await connections.read<{ name: string }>(
-      `SELECT name FROM unnest($1::text[]) AS name WHERE to_regclass('@.mesh_' || name) IS NOT NULL`,
-      OPTIONAL,
-    );
-    for (const sql of batches(existing.map(({ name }) => name))) while (await deletes(sql));
+    const [log] = await connections.read(`SELECT WHERE to_regclass('@.mesh_event') IS NOT NULL`);
+    for (const sql of batches(log !== undefined)) while (await deletes(sql));
     await connections.exclusively(async (query) => {
       for (const sql of UNREGISTER) await query(sql, kind);
     });

@@ -4,7 +4,7 @@ import { tagOf } from '../../../../supervisor/durable/xstate-durable.ts';
 import { isWithin, rootOf } from '../../../../supervisor/former-paths.ts';
 import type { Journal, SupervisorSpec, Tree } from '../../../../supervisor/index.ts';
 import { parsed } from '../../../../supervisor/keyed/records.ts';
-import { databaseOf } from '../journal/journal.sqlite.ts';
+import { databaseOf, eraseDeleted } from '../journal/journal.sqlite.ts';
 import { afterTrial } from '../keyed/admission.ts';
 import { dropInJournal, dropInSqlite, logDropped } from './drop.ts';
 import { checkMachines } from './machines.ts';
@@ -91,6 +91,7 @@ export async function checkJournal(
         (actor) => isWithin(actor, path) && places.find(actor).type === 'missing',
       );
       if (db && isKeyed) await dropInSqlite(db, path);
+      eraseDeleted(journal);
       logDropped(logger, path);
     }
   };
