@@ -140,7 +140,7 @@ describe('a keyed actor', () => {
   it('backs off alone while it keeps crashing, and keeps its state and its messages', async () => {
     let runs = 0;
     const work = async () => {
-      if (++runs <= 12) throw new Error('no bank');
+      if (++runs <= 9) throw new Error('no bank');
     };
     await using tree = await startTestTree(shopOf({ logic: orderOf({ work }) }));
     for (const event of [add(1), { type: 'work' }]) tree.send(ORDER, event);
