@@ -1,7 +1,7 @@
 /** Compares the life of an actor in two runs. `accepted.ts` lists what may differ. */
 import { isDeepStrictEqual as isEqual } from 'node:util';
 import { uidIn, type Views } from './observation.ts';
-import { ROUNDS, ROUNDS_BEFORE } from './program.ts';
+import { ROUNDS_BEFORE } from './program.ts';
 import type { Effect } from './world.ts';
 
 export interface Run {
@@ -68,9 +68,9 @@ export function hasSamePast(key: string, stored: Run, fresh: Run, isOld: IsOld):
 }
 
 /** A new state may be entered late, so the round of an entry is not compared. */
-const effectsOf = ({ effects }: Run, key: string): string[] =>
+const effectsOf = ({ effects, after }: Run, key: string): string[] =>
   effects
-    .filter((effect) => effect.key === key && effect.round < ROUNDS)
+    .filter((effect) => effect.key === key && effect.round < ROUNDS_BEFORE + after.length - 1)
     .map(({ round, text }) => (isEntry(text) ? text : `${text} in round ${round}`));
 
 function surplus(items: readonly string[], others: readonly string[]): string[] {

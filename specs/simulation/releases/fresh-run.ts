@@ -3,15 +3,15 @@ import { createActor } from 'xstate';
 import type { Run } from './comparison.ts';
 import { INPUT, load } from './library.ts';
 import { observe, type Views } from './observation.ts';
-import { DEPLOYED_BY_MS, ROUNDS, ROUNDS_BEFORE, type Program } from './program.ts';
+import { DEPLOYED_BY_MS, ROUNDS_BEFORE, type Program } from './program.ts';
 import { World, type Host } from './world.ts';
 
 /** Plays the rounds after the release. */
-export async function playRest(world: World, host: Host): Promise<Views[]> {
+export async function playRest(world: World, host: Host, { script }: Program): Promise<Views[]> {
   await world.passUntil(DEPLOYED_BY_MS);
   const views = [await observe(world, host)];
 
-  while (world.round < ROUNDS) {
+  while (world.round < script[0].length) {
     await world.playRound(host);
     views.push(await observe(world, host));
   }
@@ -37,5 +37,5 @@ export async function runFresh(program: Program): Promise<Run> {
 
   await world.playUntilRound(host, ROUNDS_BEFORE);
   const before = await observe(world, host);
-  return { before, after: await playRest(world, host), effects: world.effects };
+  return { before, after: await playRest(world, host, program), effects: world.effects };
 }

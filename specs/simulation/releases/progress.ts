@@ -4,6 +4,9 @@ import { stuckActors, uidIn } from './observation.ts';
 import { ROUNDS, ROUNDS_BEFORE, Verdict, type Program } from './program.ts';
 import type { RunningCall } from './world.ts';
 
+/** An actor that fails again can get other advice, once its promise has used all its attempts. */
+const ADVICE_ROUNDS = 2;
+
 /** Lists the running promises in a stored snapshot and in its child machines. */
 function promisesIn({ children }): { children; id: string; src: string; snapshot }[] {
   return Object.entries<{ src: string; snapshot }>(children)
@@ -51,9 +54,15 @@ export async function checkFix(program: Program, mode: ModeName): Promise<Verdic
 
   const refusal = await deployment.startDespiteRefusal(correct);
   if (refusal) verdict.add('PROGRESS', 'the fix is refused', 'all', refusal);
-  await followHints(deployment, verdict, faulty.text.includes('isWrong'));
 
-  for (const { key, detail } of await stuckActors(world, deployment, world.keys)) {
+  let stuck = [];
+  for (let attempt = 0; attempt < ADVICE_ROUNDS; attempt++) {
+    await followHints(deployment, verdict, faulty.text.includes('isWrong'));
+    stuck = await stuckActors(world, deployment, world.keys);
+    if (stuck.length === 0) break;
+  }
+
+  for (const { key, detail } of stuck) {
     const lastLine = log.findLast((line) => line.includes(pathOf(key)));
     verdict.add('PROGRESS', 'an actor is stuck after the fix', key, `${detail}. ${lastLine}`);
   }

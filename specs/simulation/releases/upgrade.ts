@@ -75,7 +75,7 @@ async function runStored(deployment: Deployment, program: Program): Promise<Stor
   const besideNew = await observeAsOld?.();
 
   const rolledBack = program.rollsBack ? await rollBackAndForward(deployment, program) : undefined;
-  const after = await playRest(world, deployment);
+  const after = await playRest(world, deployment, program);
   const { effects } = world;
   return { ...deployed, before, untouched, upgraded, besideNew, rolledBack, after, effects };
 }
@@ -229,9 +229,28 @@ class Judge {
 /** All modes share the fresh run of a program. */
 const freshRuns = new WeakMap<Program, Run>();
 
+/** What may happen after a release instead of the script: nothing, or what lets a spawned machine finish. */
+const OTHER_FUTURES = ['', 'resolve nudge:1 nudge:2'];
+/** Longer than any delay. */
+const FUTURE_ROUNDS = 8;
+
+/** A script can miss the harm, for example if its events end a state before a lost timeout is due. */
+async function isAlwaysHarmless(program: Program, mode: ModeName): Promise<boolean> {
+  for (const actions of OTHER_FUTURES) {
+    const future = Array(FUTURE_ROUNDS).fill(actions);
+    const script = program.script.map((rounds) => [...rounds.slice(0, ROUNDS_BEFORE), ...future]);
+    const { judge } = await judgeUpgrade({ ...program, script }, mode);
+    if (!judge.verdict.isHarmless) return false;
+  }
+  return true;
+}
+
 export async function checkUpgrade(program: Program, mode: ModeName): Promise<Verdict> {
-  if (!freshRuns.has(program)) freshRuns.set(program, await runFresh(program));
   const { judge, isRefused } = await judgeUpgrade(program, mode);
+  if (judge.verdict.falseAlarm && !(await isAlwaysHarmless(program, mode))) {
+    judge.verdict.reached.add('a refusal of harm that the script misses');
+    Object.assign(judge.verdict, { isHarmless: false, falseAlarm: undefined });
+  }
 
   if (program.rollsBack && !isRefused) {
     await using deployment = MODES[mode](program);
@@ -241,6 +260,7 @@ export async function checkUpgrade(program: Program, mode: ModeName): Promise<Ve
 }
 
 async function judgeUpgrade(program: Program, mode: ModeName) {
+  if (!freshRuns.has(program)) freshRuns.set(program, await runFresh(program));
   await using deployment = MODES[mode](program);
   const stored = await runStored(deployment, { ...program, rollsBack: false });
   const { reports, besideNew } = stored;

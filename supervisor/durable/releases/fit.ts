@@ -239,7 +239,8 @@ class MachineFit {
 
     const isActive = saved.status === 'active';
     const { value, nodes } = this.#states(isActive);
-    const historyValue = this.#history();
+    // A finished machine returns to no state.
+    const historyValue = isActive ? this.#history() : {};
     this.#followMigratedChildren();
     const fresh = isActive ? this.#pairWaits(nodes) : [];
 

@@ -6,6 +6,9 @@ import { assign, createMachine, fromPromise, setup } from 'xstate';
 import { PATIENT } from './lib/shop.mjs';
 import { show, until } from './lib/show.mjs';
 
+// The upgrade step for a release that suspends its actors on purpose.
+process.env.MESH_ACCEPT = 'misfits';
+
 const APPLIED = { ...PATIENT, until: 'applied' };
 const start = (logic, journal) =>
   startTree(keyed({ id: 'cart', logic }), { journal, logger: false });

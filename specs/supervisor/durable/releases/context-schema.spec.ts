@@ -1,6 +1,6 @@
 /** A Standard Schema in `schemas.context` validates stored contexts, and supplies their defaults. */
 import { describe, expect, it } from 'vitest';
-import { assign, fromPromise, setup } from 'xstate';
+import { assign, createActor, fromPromise, setup } from 'xstate';
 import { z } from 'zod';
 import { Check } from '../../../../runtime/library/testing/releases/check-release.ts';
 import {
@@ -8,6 +8,7 @@ import {
   savedRelease,
   startTestTree,
 } from '../../../../runtime/library/testing/index.ts';
+import { RECORD_FORMAT } from '../../../../supervisor/durable/record.ts';
 import { conformed } from '../../../../supervisor/durable/releases/context-schema.ts';
 import { ACTOR, log, machineOf, releases, wrapped } from '../../../support/durable/family.ts';
 import { never } from '../../../support/supervised.ts';
@@ -225,6 +226,31 @@ describe('the release check', () => {
     ]);
   });
 
+  it('ignores the history of a finished actor', async () => {
+    const withHistory = (name) =>
+      machineOf({
+        initial: 'open',
+        states: {
+          open: {
+            initial: 'form',
+            states: { form: {}, [name]: { type: 'history' } },
+            on: { 't.add': 'closed' },
+          },
+          closed: { type: 'final' },
+        },
+      });
+    const actor = createActor(withHistory('back')).start();
+    actor.send({ type: 't.add' });
+    const record = JSON.stringify({
+      format: RECORD_FORMAT,
+      machine: 'machine',
+      savedAtMs: 0,
+      release: 'old',
+      snapshot: actor.getPersistedSnapshot(),
+    });
+    expect(new Check({}, withHistory('return'), {}).record(ACTOR, record)).toEqual([]);
+  });
+
   it('refuses a higher version whose schema fails', async () => {
     const findings = await checked(cartOf(item), cartOf(withRequired, { version: '2' }), 't.add');
     expect(findings).toEqual([expect.stringContaining('items.*.discount')]);
@@ -302,7 +328,6 @@ describe('the release check', () => {
   it('refuses generated records only if the old schema has accepted them', async () => {
     const model = {
       samples: [{ type: 't.add' }],
-      stateKey: ({ context }) => String(context.items.length > 0),
     };
     const next = cartOf(withRequired, { version: '2' });
     const unrealistic = cartOf(item, { context: ({ input }) => ({ items: input?.items }) });
