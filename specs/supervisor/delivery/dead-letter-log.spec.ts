@@ -60,7 +60,7 @@ const CAUSES = [
   ['ended', (tree) => tree.stop().then(() => burst(tree, 'app/keyed/1', 2))],
   [
     'late_answer',
-    (tree) => void tree.ask(METER, { type: 'slowly' }, { timeoutMs: 10 }).catch(() => {}),
+    (tree) => void Promise.allSettled([tree.ask(METER, { type: 'slowly' }, { timeoutMs: 10 })]),
   ],
 ];
 

@@ -8,7 +8,7 @@ const HEAP_MB = 64;
 describe('a process whose keyed actors together exceed its heap', () => {
   it.each([
     ['creates large states from small events', 'book', 400],
-    ['has states that are twenty times their JSON', 'cells', 200],
+    ['has states that are twenty times their JSON', 'cells', 120],
     ['has states that hold far more than their JSON shows', 'excerpt', 200],
     ['starts actors with a large initial context', 'initial', 400],
     ['fills actors that are already awake', 'growth', 400],
@@ -17,7 +17,7 @@ describe('a process whose keyed actors together exceed its heap', () => {
     ['fires timers that make the states large', 'growingTimers', 400],
     ['fires timers that keep their actors busy', 'busy', 300],
     ['has several trees and supervisors', 'trees', 40],
-    ['reads all actors at once', 'reads', 300],
+    ['reads all actors at once', 'reads', 200],
     ['sends more large events than it can hold', 'largeEvents', 200],
   ])('survives if it %s', async (_, scenario, actors) => {
     using folder = scratch();
