@@ -19,7 +19,7 @@ describe.each(['durable', 'keyed'])('in a %s actor', (kind) => {
   async function run(logic, ...types: string[]): Promise<string[]> {
     const warnings = [];
     const logger = ({ level, message }) => void (level === 'warn' && warnings.push(message));
-    await using app = releases(kind, { logger });
+    await using app = releases(kind, { logger, warnsOfDeadLetters: false });
     await app.start(logic);
     await app.send(ACTOR, 'create');
     await app.send(ACTOR, ...types);
