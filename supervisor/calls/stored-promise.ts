@@ -71,7 +71,11 @@ export function withStoredKey(
 }
 
 /** Like `withStoredKey`, for any logic that is the stored actor itself. Nothing else defers its start. */
-export function storedLogicOf(logic: AnyActorLogic, child: Child, durable: DurableActor) {
+export function storedLogicOf(
+  logic: AnyActorLogic,
+  child: Child,
+  durable: DurableActor,
+): AnyActorLogic {
   if (!isPromiseLogic(logic)) return logic;
 
   const start = (snapshot: Snapshot<unknown>, scope: AnyActorScope): void => {
