@@ -16,7 +16,7 @@ import { seedsFrom } from '../support/seed-ranges.ts';
 const FIRST_SEED = 6;
 const USUAL_SEEDS = seedsFrom(FIRST_SEED, 21);
 /** Those of the usual seeds that may differ from XState in some mode. */
-const DIFFERING_SEEDS = new Set([10, 12, 14, 15, 16, 20, 22]);
+const DIFFERING_SEEDS = new Set([20, 22]);
 /** The search for a feature gives up after this many seeds. */
 const REACH_SEEDS_MAX = 1000;
 

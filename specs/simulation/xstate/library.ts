@@ -135,6 +135,7 @@ function actionsIn(world: World) {
 
   return {
     record: (actor: string, effect: string) => world.record(actor, effect),
+    mayBeRefused: (self: xstate.AnyActorRef) => world.suspects.add(self),
     /** Names a new child. It throws in the parent, so it also ends a loop through the child's `onError`. */
     nameIn(context, site: string): string {
       count();

@@ -5,7 +5,7 @@ import { isStored, type Mode } from './modes.ts';
 import { MAIN_PATH, PEER_PATH } from './peer.ts';
 import { PlainSubject, type Expectations } from './plain-subject.ts';
 import { START_TIMEOUT_MS } from './readiness.ts';
-import { show } from './show.ts';
+import { isRefusal, show, showError } from './show.ts';
 import type { Subject } from './subject.ts';
 import { TreeSubject } from './tree-subject.ts';
 import { passTime } from './waiting.ts';
@@ -122,8 +122,16 @@ class Player {
     return (await this.#subject.read(MAIN_PATH))?.status === 'active';
   }
 
+  #refusalInChild(): string | undefined {
+    const errors = this.#world.suspects
+      .values()
+      .map((actor) => showError(actor.getSnapshot().error));
+    return errors.find(isRefusal);
+  }
+
   async #observe(step: Step): Promise<Observation> {
-    const { failure, emitted, replies, program, hasBeenReady, hasOrphans } = this.#subject;
+    const { emitted, replies, program, hasBeenReady, hasOrphans } = this.#subject;
+    const failure = this.#refusalInChild() ?? this.#subject.failure;
     const warnings = [...this.#subject.warnings];
     if (failure !== undefined) return { facts: {}, failure, warnings };
 

@@ -15,6 +15,8 @@ export interface Job extends JobControls {
 const ACTIVITY_MAX = 5000;
 
 export class World {
+  /** The machines that a tree may fail alone. Their parents can handle that, so no report shows it. */
+  readonly suspects = new Set<{ getSnapshot(): { error?: unknown } }>();
   /** The effects since the last step of the script, by the name of their actor. */
   effects = new Map<string, string[]>();
   readonly running = new Set<Job>();

@@ -76,14 +76,16 @@ const CONTEXT: Makers = {
 };
 
 const CHANGES_IN_PLACE: Makers = {
-  mutateInAction: anyOf('({ context }) => { context.cart.items.push(context.n); }'),
-  mutateField: anyOf('({ context }) => { context.n++; }'),
+  mutateInAction: anyOf(
+    '({ context, self }) => { mayBeRefused(self); context.cart.items.push(context.n); }',
+  ),
+  mutateField: anyOf('({ context, self }) => { mayBeRefused(self); context.n++; }'),
   mutateInAssign: anyOf(
     'assign({ cart: ({ context }) => { context.cart.items.push(context.n); return context.cart; } })',
   ),
   mutateRow: ({ dice }) =>
     dice.has('largeList') &&
-    'assign({ rows: ({ context }) => { if (context.rows) context.rows[0].n = context.n; return context.rows; } })',
+    'assign({ rows: ({ context, self }) => { mayBeRefused(self); if (context.rows) context.rows[0].n = context.n; return context.rows; } })',
   readCart: anyOf("({ context }) => record(context.me, 'cart ' + context.cart.items.length)"),
 };
 
