@@ -41,10 +41,13 @@ export function membersOf(root: ActorInternals): Member[] {
   return members;
 }
 
+const NO_HOLDERS: readonly Holder[] = [];
+
 export function eventHolders(
   delayed: readonly EventObject[],
   unread: readonly EventObject[],
-): Holder[] {
+): readonly Holder[] {
+  if (delayed.length + unread.length === 0) return NO_HOLDERS;
   const holderIn = (list: string) => (event: EventObject, at: number) => ({
     name: `${list}[${at}].event`,
     fields: event,
