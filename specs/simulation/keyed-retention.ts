@@ -87,7 +87,11 @@ export async function runRetentionSeed(seed, plant?) {
     const spec = releaseAt(path, provider, formerPath);
 
     const lines = [];
-    await checkStore(spec, store, { clock, logger: (line) => lines.push(line) });
+    // The release starts even if it is refused, as with MESH_ACCEPT.
+    await checkStore(spec, store, { clock, logger: (line) => lines.push(line) }).catch((error) => {
+      if (error.code !== 'MESH_ERR_CLUSTER_RELEASE_REFUSED') throw error;
+      lines.push({ details: error });
+    });
     const isReported = lines.some(({ details }) => details?.details?.path === FIRST_PATH);
     if (isReported === declaresMove)
       violations.push(
