@@ -247,7 +247,7 @@ async function buildChat(cwd: string): Promise<void> {
     const source = text
       .replace('mycelium-actors/client', join(ROOT, 'runtime/library/live/client.ts'))
       .replace('mycelium-actors', join(ROOT, 'runtime/index.ts'))
-      .replace('stopOnSignals: true', '$&, inspect: true')
+      .replace("'chat.sqlite'", '$&, inspect: true')
       .replace('`Listening on ${port}`', 'port, tree.inspector.url');
     if (path !== undefined) writeFileSync(join(cwd, path), source);
   }

@@ -18,13 +18,10 @@ const stockMachine = setup({
   },
 });
 
-const tree = await startTree(
-  {
-    id: 'shop',
-    children: [{ id: 'stock', logic: stockMachine }],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'shop',
+  children: [{ id: 'stock', logic: stockMachine }],
+});
 
 tree.send('shop/stock', { type: 'deliver', apples: 12 });
 const { apples } = await tree.ask('shop/stock', { type: 'count' }, { timeoutMs: 1_000 });

@@ -2,14 +2,11 @@ import { startTree } from 'mycelium-actors';
 import { waitFor } from 'xstate';
 import { chatRoomMachine } from './machines/chat-room.machine.ts';
 
-const tree = await startTree(
-  {
-    id: 'chat',
-    type: 'supervisor',
-    children: [{ id: 'room', logic: chatRoomMachine, systemId: 'room' }],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'chat',
+  type: 'supervisor',
+  children: [{ id: 'room', logic: chatRoomMachine, systemId: 'room' }],
+});
 const room = tree.actor('chat/room');
 
 room.on('heard', ({ from, to, text }) => console.log(`${from} to ${to}: ${text}`));

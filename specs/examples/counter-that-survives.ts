@@ -17,7 +17,7 @@ async function countAndDie(run: number): Promise<void> {
       type: 'supervisor',
       children: [{ id: 'counter', logic: counterMachine, resume: 'snapshot' }],
     },
-    { journal: 'house.sqlite', stopOnSignals: true },
+    { journal: 'house.sqlite' },
   );
   // Resolves once the new state is on disk.
   await tree.sendDurably('house/counter', { type: 'add' });

@@ -1,13 +1,16 @@
 import { startTree } from 'mycelium-actors';
-import { fromTransition } from 'xstate';
+import { assign, createMachine } from 'xstate';
 
-const logic = fromTransition((sum: number, { type, by }: { type: 'add'; by: number }) => {
-  if (by < 0) throw new Error('Negative numbers are not allowed.');
-  return type === 'add' ? sum + by : sum;
-}, 0);
+const logic = createMachine({
+  context: { count: 0 },
+  on: {
+    add: { actions: assign({ count: ({ context }) => context.count + 1 }) },
+    crash: { actions: () => void JSON.parse('{') }, // This action throws.
+  },
+});
 const tree = await startTree(
-  { id: 'app', children: [{ id: 'sum', logic, resume: 'snapshot' }] },
-  { journal: 'sum.sqlite', stopOnSignals: true },
+  { id: 'app', children: [{ id: 'counter', logic, resume: 'snapshot' }] },
+  { journal: 'counter.sqlite' },
 );
-tree.subscribe('app/sum', ({ context }) => console.log(context));
-for (const by of [2, -1, 3]) tree.send('app/sum', { type: 'add', by });
+for (const type of ['add', 'crash', 'add']) await tree.sendDurably('app/counter', { type });
+console.log(tree.snapshotOf('app/counter')?.context.count);

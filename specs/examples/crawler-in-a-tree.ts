@@ -16,14 +16,11 @@ const site = createServer(({ url = '' }, response) => {
 await once(site.listen(0, '127.0.0.1'), 'listening');
 const url = `http://127.0.0.1:${(site.address() as AddressInfo).port}/`;
 
-const tree = await startTree(
-  {
-    id: 'search',
-    type: 'supervisor',
-    children: [{ id: 'crawler', logic: crawlerMachine, input: { url } }],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'search',
+  type: 'supervisor',
+  children: [{ id: 'crawler', logic: crawlerMachine, input: { url } }],
+});
 const crawler = tree.actor('search/crawler');
 
 const { read, broken } = await toPromise(crawler);

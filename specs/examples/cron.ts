@@ -35,14 +35,11 @@ const reporterMachine = setup({
   },
 });
 
-const tree = await startTree(
-  {
-    id: 'office',
-    type: 'supervisor',
-    // Runs every second. For 7:00 on weekdays, use '0 7 * * 1-5'.
-    children: [{ id: 'reporter', logic: reporterMachine, input: { pattern: '* * * * * *' } }],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'office',
+  type: 'supervisor',
+  // Runs every second. For 7:00 on weekdays, use '0 7 * * 1-5'.
+  children: [{ id: 'reporter', logic: reporterMachine, input: { pattern: '* * * * * *' } }],
+});
 await waitFor(tree.actor('office/reporter'), ({ context }) => context.written > 0);
 await tree.stop();

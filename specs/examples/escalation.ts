@@ -13,30 +13,27 @@ const gatewayMachine = setup({
 
 const ledgerMachine = setup({}).createMachine({ id: 'ledger' });
 
-const tree = await startTree(
-  {
-    id: 'shop',
-    type: 'supervisor',
-    intensity: 3,
-    children: [
-      { id: 'ledger', logic: ledgerMachine },
-      {
-        id: 'payments',
-        type: 'supervisor',
-        strategy: 'one_for_all',
-        // After a second crash within five seconds, this supervisor gives up and its parent
-        // restarts it.
-        intensity: 1,
-        periodMs: 5_000,
-        children: [
-          { id: 'session', logic: ledgerMachine },
-          { id: 'gateway', logic: gatewayMachine },
-        ],
-      },
-    ],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'shop',
+  type: 'supervisor',
+  intensity: 3,
+  children: [
+    { id: 'ledger', logic: ledgerMachine },
+    {
+      id: 'payments',
+      type: 'supervisor',
+      strategy: 'one_for_all',
+      // After a second crash within five seconds, this supervisor gives up and its parent
+      // restarts it.
+      intensity: 1,
+      periodMs: 5_000,
+      children: [
+        { id: 'session', logic: ledgerMachine },
+        { id: 'gateway', logic: gatewayMachine },
+      ],
+    },
+  ],
+});
 
 const isOver = new Promise<void>((resolve) => {
   const ignore = tree.onReport((report) => {

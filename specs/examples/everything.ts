@@ -37,6 +37,7 @@ const tree = await mycelium.startTree(
   { inspect: true, stopOnSignals: true },
 );
 // With a listener of its own, the script gets as long as it needs to stop the services above.
+// `stopOnSignals` makes the tree stop beside that listener.
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {});
 console.log(`${news?.text}\nOpen ${tree.inspector.url} and press Ctrl-C when you are done.`);
 await tree.ended;

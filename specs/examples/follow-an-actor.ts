@@ -23,14 +23,11 @@ const cartMachine = setup({
   },
 });
 
-const tree = await startTree(
-  {
-    id: 'shop',
-    type: 'supervisor',
-    children: [{ id: 'cart', logic: cartMachine }],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'shop',
+  type: 'supervisor',
+  children: [{ id: 'cart', logic: cartMachine }],
+});
 
 const cart = tree.actor('shop/cart');
 cart.subscribe(({ context }) => console.log(`${context.items} in the cart`));

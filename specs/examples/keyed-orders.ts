@@ -1,4 +1,4 @@
-import { reply, startTree, type Asked } from 'mycelium-actors';
+import { keyed, reply, startTree, type Asked } from 'mycelium-actors';
 import { assign, setup } from 'xstate';
 
 const orderMachine = setup({
@@ -19,21 +19,9 @@ const orderMachine = setup({
 });
 
 const tree = await startTree(
-  {
-    id: 'shop',
-    type: 'supervisor',
-    children: [
-      {
-        id: 'order',
-        type: 'supervisor',
-        strategy: 'simple_one_for_one',
-        keyed: { sleepAfterMs: 60_000 },
-        children: [{ id: 'order', logic: orderMachine, resume: 'snapshot' }],
-      },
-    ],
-  },
+  { id: 'shop', children: [keyed({ id: 'order', logic: orderMachine })] },
   // Use a 'postgres://…' URL here to share the orders between processes.
-  { journal: 'shop.sqlite', stopOnSignals: true },
+  { journal: 'shop.sqlite' },
 );
 
 // The first event starts the order. The id deduplicates the repeated payment.

@@ -16,7 +16,7 @@ const trafficLightMachine = createMachine({
 
 const tree = await startTree(
   { id: 'crossing', type: 'supervisor', children: [{ id: 'light', logic: trafficLightMachine }] },
-  { inspect: { allowSend: true }, stopOnSignals: true },
+  { inspect: { allowSend: true } },
 );
 console.log(`Open ${tree.inspector.url} and press Ctrl-C when you are done.`);
 

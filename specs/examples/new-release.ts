@@ -32,7 +32,7 @@ const before = await startTree(
     type: 'supervisor',
     children: [{ id: 'order', logic: firstRelease, resume: 'snapshot' }],
   },
-  { journal, stopOnSignals: true },
+  { journal },
 );
 await before.sendDurably('shop/order', { type: 'pay' });
 await before.stop();
@@ -43,7 +43,7 @@ const after = await startTree(
     type: 'supervisor',
     children: [{ id: 'order', logic: secondRelease, resume: 'snapshot' }],
   },
-  { journal, stopOnSignals: true },
+  { journal },
 );
 const { context } = await waitFor(after.actor('shop/order'), ({ value }) => value === 'sent');
 console.log(`sent: ${context.item}, parcels: ${context.parcels}`);

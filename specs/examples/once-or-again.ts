@@ -32,7 +32,7 @@ const tree = await startTree(
     type: 'supervisor',
     children: [{ id: 'parcel', logic: parcelMachine, resume: 'snapshot' }],
   },
-  { journal: 'post.sqlite', stopOnSignals: true },
+  { journal: 'post.sqlite' },
 );
 // The journal remembers that the parcel was shipped. To see the output again, delete post.sqlite*.
 await toPromise(tree.actor('post/parcel'));

@@ -2,13 +2,10 @@ import { startTree } from 'mycelium-actors';
 import { toPromise, waitFor } from 'xstate';
 import { orderMachine } from './machines/order.machine.ts';
 
-const tree = await startTree(
-  {
-    id: 'shop',
-    children: [{ id: 'order', logic: orderMachine, input: { item: 'a book', cents: 1_200 } }],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'shop',
+  children: [{ id: 'order', logic: orderMachine, input: { item: 'a book', cents: 1_200 } }],
+});
 const order = tree.actor('shop/order');
 
 await waitFor(order, (snapshot) => snapshot.matches('unpaid'));

@@ -52,7 +52,6 @@ const tree = await startTree(
     onReport: (report) => {
       if (report.type === 'backoff') console.log(`no answer, again in ${report.delayMs} ms`);
     },
-    stopOnSignals: true,
   },
 );
 await tree.ended;

@@ -17,27 +17,22 @@ const printerMachine = setup({
   on: { print: { actions: { type: 'print', params: ({ event }) => event } } },
 });
 
-// The pool creates its children from the template, and restarts each one independently.
-const tree = await startTree(
-  {
-    id: 'printers',
-    type: 'supervisor',
-    strategy: 'simple_one_for_one',
-    intensity: 10,
-    maxChildren: 3,
-    children: [
-      {
-        id: 'printer',
-        logic: printerMachine,
-        backoff: { minMs: 20, maxMs: 1_000, factor: 2, jitter: 0, resetAfterMs: 60_000 },
-      },
-    ],
-  },
-  { stopOnSignals: true },
-);
+// The pool creates its children from the template, and each has its own restart limit.
+const tree = await startTree({
+  id: 'printers',
+  type: 'supervisor',
+  strategy: 'simple_one_for_one',
+  maxChildren: 3,
+  children: [
+    {
+      id: 'printer',
+      logic: printerMachine,
+      backoff: { minMs: 20, jitter: 0 },
+    },
+  ],
+});
 tree.onReport((report) => {
-  if (report.type === 'backoff')
-    console.log(`${report.path} failed ${report.attempt} time(s), back in ${report.delayMs} ms`);
+  if (report.type === 'backoff') console.log(`${report.path} failed, back in ${report.delayMs} ms`);
 });
 
 for (const id of ['north', 'south', 'west', 'east']) {
@@ -45,15 +40,17 @@ for (const id of ['north', 'south', 'west', 'east']) {
   if (!started.ok) console.log(`${id} not started: ${started.reason}`);
 }
 
-const repaired = (incarnation: number): Promise<void> =>
+const repaired = (path: `printers/${string}`): Promise<void> =>
   new Promise((resolve) => {
-    tree.watch('printers/north', (event) => {
-      if (event.type === 'up' && event.incarnation === incarnation) resolve();
+    tree.watch(path, (event) => {
+      if (event.type === 'up' && event.incarnation === 2) resolve();
     });
   });
-const isRepaired = repaired(3);
-for (const page of ['crumpled', 'crumpled', 'one'])
-  tree.send('printers/north', { type: 'print', page });
-tree.send('printers/south', { type: 'print', page: 'two' });
-await isRepaired;
+const repairs = [repaired('printers/north'), repaired('printers/south')];
+
+tree.send('printers/north', { type: 'print', page: 'crumpled' });
+tree.send('printers/north', { type: 'print', page: 'one' });
+tree.send('printers/south', { type: 'print', page: 'crumpled' });
+tree.send('printers/west', { type: 'print', page: 'two' });
+await Promise.all(repairs);
 await tree.stop();

@@ -27,14 +27,11 @@ const limiterMachine = setup({
   },
 });
 
-const tree = await startTree(
-  {
-    id: 'api',
-    type: 'supervisor',
-    children: [{ id: 'limiter', logic: limiterMachine }],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'api',
+  type: 'supervisor',
+  children: [{ id: 'limiter', logic: limiterMachine }],
+});
 for (const call of [1, 2, 3]) {
   const { isAllowed } = await tree.ask('api/limiter', { type: 'take' });
   console.log(`call ${call}: ${isAllowed ? 200 : 429}`);

@@ -29,7 +29,7 @@ const orders = keyed({
   },
 });
 
-const tree = await startTree(orders, { journal: 'orders.sqlite', stopOnSignals: true });
+const tree = await startTree(orders, { journal: 'orders.sqlite' });
 await tree.sendDurably('order/42', { type: 'pay' });
 await waitFor(tree.actor('order/42'), (order) => order.matches('paid'));
 await tree.stop();

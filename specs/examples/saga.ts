@@ -47,7 +47,6 @@ const trip = setup({
 const calls = { bookFlight: {}, bookHotel: {}, cancelFlight: {}, cancelHotel: {} };
 const tree = await startTree(keyed({ id: 'trip', logic: trip, calls }), {
   journal: 'travel.sqlite',
-  stopOnSignals: true,
 });
 await tree.sendDurably('trip/7', { type: 'cancel' }, { id: 'cancel-7' });
 await toPromise(tree.actor('trip/7'));

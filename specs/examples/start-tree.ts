@@ -17,17 +17,14 @@ const doorMachine = createMachine({
   },
 });
 
-const tree = await startTree(
-  {
-    id: 'house',
-    type: 'supervisor',
-    strategy: 'one_for_one',
-    intensity: 3,
-    periodMs: 5_000,
-    children: [{ id: 'door', logic: doorMachine, restart: 'permanent' }],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'house',
+  type: 'supervisor',
+  strategy: 'one_for_one',
+  intensity: 3,
+  periodMs: 5_000,
+  children: [{ id: 'door', logic: doorMachine, restart: 'permanent' }],
+});
 
 const repaired = new Promise<void>((resolve) => {
   tree.onReport((report) => {

@@ -9,14 +9,11 @@ const logic = threadLogic<typeof primeFinderMachine>({
   resourceLimits: { maxOldGenerationSizeMb: 64 },
 });
 
-const tree = await startTree(
-  {
-    id: 'lab',
-    type: 'supervisor',
-    children: [{ id: 'primes', placement: 'thread', logic }],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'lab',
+  type: 'supervisor',
+  children: [{ id: 'primes', placement: 'thread', logic }],
+});
 
 const until = async (holds: () => boolean): Promise<void> => {
   while (!holds()) await new Promise((resolve) => setTimeout(resolve, 5));

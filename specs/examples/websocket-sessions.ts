@@ -24,16 +24,13 @@ const sessionMachine = setup({
   },
 });
 
-const tree = await startTree(
-  {
-    id: 'sessions',
-    type: 'supervisor',
-    strategy: 'simple_one_for_one',
-    maxChildren: 1_000,
-    children: [{ id: 'session', logic: sessionMachine, restart: 'temporary' }],
-  },
-  { stopOnSignals: true },
-);
+const tree = await startTree({
+  id: 'sessions',
+  type: 'supervisor',
+  strategy: 'simple_one_for_one',
+  maxChildren: 1_000,
+  children: [{ id: 'session', logic: sessionMachine, restart: 'temporary' }],
+});
 
 const server = new WebSocketServer({ host: '127.0.0.1', port: 0 });
 server.on('connection', (socket, { url = '' }) => {

@@ -212,7 +212,7 @@ describe('a fresh clone', registry, () => {
       outputs.push(output);
     }
     const [script, inspector, restart, curl] = outputs;
-    expect(script).toMatch(/^2$[^]*^2$[^]*^5$/m);
+    expect(script).toMatch(/app\/counter crashed and will be restarted[^]*^2$/m);
     expect((await fetch(/http:\S+/.exec(inspector)[0])).status).toBe(200);
     expect(restart).toContain('succeeded');
     expect(curl).toContain('2.0.0');

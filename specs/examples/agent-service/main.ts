@@ -11,13 +11,11 @@ const folder = settings.MESH_DATA_DIR;
 mkdirSync(folder, { recursive: true, mode: 0o700 });
 
 const journal = `${folder}/actors.sqlite`;
-const tree = await startTree(desk, { journal, stopOnSignals: true }).catch(
-  (error: NodeJS.ErrnoException) => {
-    if (error.code !== 'MESH_ERR_JOURNAL_LOCKED') throw error;
-    console.error(`Order Desk is already running in ${folder}. Stop it, or set MESH_DATA_DIR.`);
-    process.exit(1);
-  },
-);
+const tree = await startTree(desk, { journal }).catch((error: NodeJS.ErrnoException) => {
+  if (error.code !== 'MESH_ERR_JOURNAL_LOCKED') throw error;
+  console.error(`Order Desk is already running in ${folder}. Stop it, or set MESH_DATA_DIR.`);
+  process.exit(1);
+});
 const app = createApp(tree, new Users(`${folder}/users.sqlite`));
 
 // The inspector shows every user's runs, so its link must not reach a production log.

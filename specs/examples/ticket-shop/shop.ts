@@ -16,7 +16,7 @@ const tree = await startTree(
       { ...pool, id: 'order', children: [{ id: 'one', logic: orderMachine, resume: 'snapshot' }] },
     ],
   },
-  { journal: process.env['DATABASE_URL'] ?? 'shop.sqlite', stopOnSignals: true },
+  { journal: process.env['DATABASE_URL'] ?? 'shop.sqlite' },
 );
 
 async function exists(path: `shop/order/${string}`): Promise<boolean> {

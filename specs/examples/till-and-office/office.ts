@@ -13,17 +13,21 @@ const ledgerMachine = setup({
   context: EMPTY,
   on: {
     // The ledger ignores a sale that it has booked, and a sale after a gap. The till repeats both.
-    sale: {
-      guard: ({ context: { booked }, event: { number, run, previousRun } }) =>
-        number > (booked[run] ?? 0) && number - 1 <= (booked[previousRun] ?? 0),
-      // The position is saved in the same commit as the sale.
-      actions: assign(({ context, event }) => ({
-        row: event.row,
-        count: context.count + 1,
-        balance: context.balance + event.cents,
-        booked: { ...context.booked, [event.run]: event.number },
-      })),
-    },
+    // The empty transition keeps them out of the log.
+    sale: [
+      {
+        guard: ({ context: { booked }, event: { number, run, previousRun } }) =>
+          number > (booked[run] ?? 0) && number - 1 <= (booked[previousRun] ?? 0),
+        // The position is saved in the same commit as the sale.
+        actions: assign(({ context, event }) => ({
+          row: event.row,
+          count: context.count + 1,
+          balance: context.balance + event.cents,
+          booked: { ...context.booked, [event.run]: event.number },
+        })),
+      },
+      {},
+    ],
   },
 });
 
