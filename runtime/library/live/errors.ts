@@ -19,7 +19,7 @@ export const LIVE_ERRORS = {
   },
   MESH_ERR_LIVE_EVENT_FAILED: {
     hint: "See the app's log, and the dead letters in `mesh cluster ls`.",
-    explain: 'The event crashed the actor, or it is not plain data. It was not applied.',
+    explain: 'The step of the event failed, or the event is not plain data. It was not applied.',
   },
   MESH_ERR_LIVE_ACTOR_GONE: {
     hint: 'Use another key.',
