@@ -5,7 +5,7 @@
 import type { AnyActorLogic, AnyStateMachine } from 'xstate';
 import { isMachine } from '../../xstate/shape.ts';
 import { familyOf, nodesOf } from './chart.ts';
-import { checksum } from './release.ts';
+import { checksum } from './checksum.ts';
 
 type Parts = Record<string, unknown>;
 

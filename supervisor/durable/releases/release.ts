@@ -7,6 +7,7 @@ import type { AnyActorLogic, AnyStateMachine } from 'xstate';
 import type { DurableRecord } from '../record.ts';
 import type { BuiltinAction, MachineSnapshot, Scope } from '../../plans/machine-shape.ts';
 import { actorNamesOf, familyOf, logicOf, nodesOf, waitsIn } from './chart.ts';
+import { checksum } from './checksum.ts';
 import { spawnChild } from '../../xstate/five.ts';
 import { renamedOf } from './renamed.ts';
 import { activeNodesOf, scopeOf, setSnapshot, snapshotOf } from '../../xstate/internals.ts';
@@ -136,14 +137,6 @@ function outlineOf(machine: AnyStateMachine): unknown {
       ]),
     ]),
   ];
-}
-
-/** FNV-1a. 32 bits are enough to distinguish the releases of one machine. */
-export function checksum(text: string): string {
-  let sum = 0x811c9dc5;
-  for (let at = 0; at < text.length; at++)
-    sum = Math.imul(sum ^ text.charCodeAt(at), 0x01000193) >>> 0;
-  return sum.toString(36);
 }
 
 /**

@@ -41,7 +41,7 @@ export interface FittedMachine {
   readonly to: readonly string[];
 }
 
-interface HandlingState {
+export interface HandlingState {
   readonly id: string;
   readonly transitions?: readonly { readonly event: string }[] | undefined;
   readonly states: readonly HandlingState[];

@@ -23,8 +23,7 @@ import {
   neutralContext,
 } from '../../../../supervisor/durable/releases/initial-context.ts';
 import { inputFrom } from '../../../../supervisor/durable/releases/new-fields.ts';
-import { checksum } from '../../../../supervisor/durable/releases/release.ts';
-import type { OldChart } from './check-release.ts';
+import { checksum } from '../../../../supervisor/durable/releases/checksum.ts';
 import {
   changedPaths,
   guessedShape,
@@ -41,6 +40,7 @@ import {
   missingInputs,
   type ChildHandlers,
   type FittedMachine,
+  type HandlingState,
 } from './in-flight.ts';
 
 /** What a record does not tell about the machine that wrote it. */
@@ -85,7 +85,15 @@ export const traitsOf = (top: AnyStateMachine): Traits =>
     [['', top] as const, ...childMachinesOf(top)].map(([name, one]) => [name, ownTraits(one)]),
   );
 
-export interface CheckedRecord {
+/** The parts of an `OldChart` that show a misreading. */
+interface OldRelease {
+  readonly root?: HandlingState;
+  readonly traits?: Traits | undefined;
+  readonly shapes?: Readonly<Record<string, Shape>> | undefined;
+  readonly childHandlers?: ChildHandlers | undefined;
+}
+
+interface CheckedRecord {
   readonly fitted: Fitted;
   readonly machines: readonly FittedMachine[];
   readonly input: () => unknown;
@@ -103,13 +111,13 @@ interface Predecessor extends MachineTraits {
 }
 
 export class Misreadings {
-  readonly #old: Partial<OldChart>;
+  readonly #old: OldRelease;
   readonly #top: AnyStateMachine;
   readonly #handlers: ChildHandlers;
   /** By the names of the actors that lead to a machine, and its ID. */
   readonly #predecessors = new Map<string, Predecessor>();
 
-  constructor(old: Partial<OldChart>, top: AnyStateMachine) {
+  constructor(old: OldRelease, top: AnyStateMachine) {
     this.#old = old;
     this.#top = top;
     this.#handlers = { ...old.childHandlers, ...(old.root && { '': handlersInChart(old.root) }) };
