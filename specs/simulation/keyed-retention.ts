@@ -163,7 +163,7 @@ export async function runRetentionSeed(seed, plant?) {
   }
 
   /** Asks an actor for its marks. An operator frees it first if it is listed as suspended. */
-  async function marksAfterRecovery({ tree, path }, key) {
+  async function marksAfterRecovery({ tree, path }, key, mayRepeat = true) {
     const actor = `${path}/${key}`;
     const ask = (options) => settled(tree.ask(actor, { type: 'get' }, options));
     // This request only wakes the actor, which finds the damage.
@@ -178,6 +178,8 @@ export async function runRetentionSeed(seed, plant?) {
       await settled(tree.cluster.repair(actor, { rev, snapshot }));
     }
     if (suspended) await settled(tree.cluster.resume(actor));
+    // An actor that was suspended for a failed promise finds its damage only now.
+    if (suspended && mayRepeat) return marksAfterRecovery({ tree, path }, key, false);
 
     return (await ask(PATIENT)).marks;
   }
