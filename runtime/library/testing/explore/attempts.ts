@@ -11,7 +11,7 @@ import { restoreClasses } from '../../../../supervisor/durable/stored-errors.ts'
 import { resumeOf, type ChildSpec } from '../../../../supervisor/child-spec.ts';
 import { codedCause } from '../../../../supervisor/exit-reason.ts';
 
-/** A running promise. It first takes effect outside, and its result reaches the actor later. */
+/** A running promise. It first takes effect outside, and its result reaches the actor later. Only a promise in `calls` has an `attempt`. */
 export interface Call extends Partial<CallAttempt> {
   readonly path: string;
   /** Undefined if the actor has stopped waiting. The call may still take effect. */
@@ -29,10 +29,10 @@ const ATTEMPTS_MAX = 2;
 const resultIn = ({ result = '{}' }: Call) => fromPlainJson(result) as { error?: unknown };
 
 /** A key is used again once nothing remembers it, so that a loop has a finite number of states. */
-export function firstAttempt(call: Call, remembered: string): Call {
+export function unusedKey(call: Call, remembered: string): string {
   for (let number = 1; ; number++) {
     const key = `${encodeURI(`${call.path}/${call.name}`)}(${number})`;
-    if (!remembered.includes(key)) return { ...call, key, attempt: 1 };
+    if (!remembered.includes(key)) return key;
   }
 }
 
@@ -68,7 +68,7 @@ export function nextAttempt(call: Call, child: ChildSpec): Call | undefined {
 
 /** Whether the crash is the call's own error, which no `onError` took. A real tree suspends the actor. */
 export function suspends(call: Call, child: ChildSpec, crash: string | undefined): boolean {
-  if (crash === undefined || call.key === undefined || !resumeOf(child)) return false;
+  if (crash === undefined || call.attempt === undefined || !resumeOf(child)) return false;
   return crash.endsWith(codedCause(call.path, resultIn(call).error).toJSON().message);
 }
 

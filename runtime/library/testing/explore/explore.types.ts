@@ -44,7 +44,7 @@ export type SendFromOutside = (
 // oxlint-disable-next-line typescript/no-explicit-any -- The stub declares its own input type.
 export type StandIn<World> = (world: World, input: any, send: SendFromOutside) => unknown;
 
-/** A stub for a promise. `call` is what `callOf` returns. Its key is empty unless `calls` names the promise. */
+/** A stub for a promise. `call` is what `callOf` returns. Its key is empty unless the actor is stored, or `calls` names the promise. */
 export type Outcome<World> = (
   ...args: [...Parameters<StandIn<World>>, call: CallAttempt]
 ) => unknown;

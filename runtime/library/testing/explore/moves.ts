@@ -4,7 +4,7 @@ import { restartOf, resumeOf } from '../../../../supervisor/child-spec.ts';
 import type { ActorState, ActorSteps, Cause } from './actor-steps.ts';
 import {
   canTimeOut,
-  firstAttempt,
+  unusedKey,
   interrupted,
   isSuspended,
   nextAttempt,
@@ -263,10 +263,14 @@ export class Moves<World> {
     if (sent.length > 0) state.messages = [...state.messages, ...sent];
     const running = cause.type === 'resume' ? state.calls : [];
     const withPolicy = (call: Call): Call => {
-      const policy = this.#stepsOf(path).child.calls?.[call.name];
-      if (!policy) return call;
+      const { child } = this.#stepsOf(path);
+      const policy = child.calls?.[call.name];
+      if (!policy && !resumeOf(child)) return call;
+
       const earlier = running.find((other) => other.path === path && other.id === call.id);
-      return earlier ? interrupted(earlier, policy) : firstAttempt(call, contentsOf(state));
+      if (policy && earlier) return interrupted(earlier, policy);
+      const key = earlier?.key ?? unusedKey(call, contentsOf(state));
+      return policy ? { ...call, key, attempt: 1 } : { ...call, key };
     };
     const isAwaited = ({ id = '' }: Call): boolean =>
       awaited.includes(id) && !started.some((one) => one.id === id);

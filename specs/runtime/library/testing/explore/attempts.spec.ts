@@ -24,6 +24,16 @@ function explore(charge, outcome, { type = 'pay', ...options } = {}) {
   );
 }
 
+describe('exploreTree without calls', () => {
+  it.each([
+    ['keeps the key of a promise after a crash', 'pay', undefined],
+    ['gives the next promise another key', 'payTwice', ONCE],
+  ])('%s', async (_, type, violation) => {
+    const result = await explore(undefined, deduplicates, { type, crashes: 1 });
+    expect(result.violation).toBe(violation);
+  });
+});
+
 describe('exploreTree with calls', () => {
   it.each([
     ['a time-out', {}, succeeds, {}],
