@@ -33,9 +33,9 @@ export function membersOf(root: ActorInternals): Member[] {
     const children = childrenOf(parent);
     for (const key in children) {
       const actor = internals(children[key]);
-      if (!actor) continue;
-      const fields = snapshotOf(actor);
-      members.push({ name: childName(name, key), actor, fields, keys: DATA_FIELDS });
+      // The children of a thread's proxy are only data.
+      const fields = actor && snapshotOf(actor);
+      if (fields) members.push({ name: childName(name, key), actor, fields, keys: DATA_FIELDS });
     }
   }
   return members;
