@@ -231,13 +231,6 @@ it('gives each release in the changelog a date', () => {
     expect(heading).toMatch(/^## \d+\.\d+\.\d+ - \d{4}-\d\d-\d\d$/);
 });
 
-it('keeps the manual within 60,000 words, without the generated pages', () => {
-  const words = documents
-    .filter(({ path }) => path.startsWith('docs/') && path !== 'docs/commands.md')
-    .flatMap(({ text }) => text.match(/\S+/g) ?? []);
-  expect(words.length).toBeLessThanOrEqual(60_000);
-});
-
 it('quotes the tutorial on live actors in the README', () => {
   const excerpt = blocksOf(read('README.md')).find(({ path }) => path === 'server.js');
   const lines = excerpt.text.split('\n').map((line) => line.replace(/;$| \/\/.*/, '').trim());

@@ -28,9 +28,8 @@ export const reply = <Args extends ReplyArgs>(
       "`reply` takes an event, such as { type: 'done' }, or a function that returns one.",
     );
 
-  const build = (typeof answer === 'function' ? answer : () => ({ ...answer })) as (
-    args: Args,
-  ) => EventObject;
+  const build: (args: Args) => EventObject =
+    typeof answer === 'function' ? answer : () => ({ ...answer });
   const action = anonymous((args: Args): void => {
     const { replyTo } = args.event as Asked<EventObject>;
     if (typeof replyTo !== 'string') return;

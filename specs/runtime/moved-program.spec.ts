@@ -176,10 +176,10 @@ const VARIANTS = {
     createActor(logic, options as never).start(),
   'a tree': async <Logic extends AnyActorLogic>(
     logic: Logic,
-    { inspect, ...options }: MovedOptions = {},
+    { inspect, plans, ...options }: MovedOptions = {},
   ): Promise<Actor<Logic>> => {
     const children = [{ id: 'actor', logic, ...options }];
-    const tree = await startTree({ id: 'app', type: 'supervisor', children }, { inspect });
+    const tree = await startTree({ id: 'app', type: 'supervisor', children }, { inspect, plans });
     return tree.actor('app/actor').start() as Actor<Logic>;
   },
 };

@@ -82,7 +82,7 @@ export async function runDurableSeed(seed, resume = 'snapshot') {
     const logger = ({ details: error }) => {
       if (error?.code === 'MESH_ERR_CLUSTER_ACTORS_ORPHANED') orphans.push(error.details.path);
     };
-    const started = await checkJournal(spec, journal, { clock, logger });
+    const started = await checkJournal(spec, journal, { clock, logger, checkRelease: isDeclared });
     tree = createTree(spec, { clock, random, journal });
     await tree.start();
     await started(tree);
@@ -95,7 +95,8 @@ export async function runDurableSeed(seed, resume = 'snapshot') {
     const event = { type: random.fraction() < 0.1 ? pick('throw', 'crash') : 'deposit', mark };
     const sent = from === to ? event : { type: 'forward', to: `${home}/${to}`, event };
     tree.sendDurably(`${home}/${from}`, sent, { id: mark }).then(
-      () => acknowledged.set(mark, to),
+      // An action that throws leaves no mark.
+      () => event.type === 'crash' || acknowledged.set(mark, to),
       // A refused event was not acknowledged.
       () => {},
     );

@@ -141,7 +141,7 @@ describe('the log of a tree', () => {
       await settle();
       await tree.stop();
       expect(lines.slice(CRASHES_LOGGED_MAX).map(({ message }) => message)).toEqual([
-        '80 further crashes were not logged.',
+        '80 further crashes or rejections were not logged.',
         'root/a0 crashed and will be restarted: Error: crashed on request. Use the stack trace to find and fix the error. ' +
           '(MESH_ERR_SUPERVISOR_CHILD_CRASHED)',
       ]);

@@ -111,7 +111,7 @@ function isSame(container: Container, contents: Container): boolean {
     if (field === undefined && !(key in contents)) return false;
     extraKeys--;
   }
-  for (const _ in contents) extraKeys++;
+  for (const _ in contents as Fields) extraKeys++;
   return extraKeys === 0;
 }
 

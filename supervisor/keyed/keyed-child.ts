@@ -38,7 +38,9 @@ export class KeyedChild extends ChildMachineRef {
     const observer = typeof to === 'function' ? { next: to, complete } : to;
     const { exitListeners } = this.#refs.port.root().scope.host;
     const listeners = exitListeners.get(this.id) ?? new Set();
-    let last = this.#actor.known ? this.getSnapshot() : new UnreadSnapshot(this.id);
+    let last: Snapshot<unknown> = this.#actor.known
+      ? this.getSnapshot()
+      : new UnreadSnapshot(this.id);
     let lastText: string | undefined;
     let final: Snapshot<unknown> | undefined;
 

@@ -25,7 +25,7 @@ export function isContainer(value: unknown): value is Container {
 export function shallowCopyOf(container: Container): Container {
   if (Array.isArray(container)) return container.slice();
   const prototype: unknown = Object.getPrototypeOf(container);
-  if (prototype === Object.prototype) return { ...container } as Fields;
+  if (prototype === Object.prototype) return { ...(container as Fields) };
   if (prototype === null) return Object.assign(Object.create(null) as Fields, container);
   if (container instanceof Date) return new Date(container);
   return container instanceof Map ? new Map(container) : new Set(container as Set<unknown>);

@@ -76,9 +76,9 @@ export function expose(given: unknown, supervisor: string, typed: unknown): Live
   );
   return {
     async handle(request, caller) {
+      checkOptions('handle', caller, CALLER_FIELDS, invalid);
       if (!('key' in Object(caller)))
         throw invalid(`A request for ${supervisor} needs a key: \`handle(request, { key })\`.`);
-      checkOptions('handle', caller, CALLER_FIELDS, invalid);
       return (await loaded)(request, caller);
     },
   };

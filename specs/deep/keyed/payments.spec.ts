@@ -17,13 +17,14 @@ async function startBank() {
   const ledger = new Map();
   const requests = [];
   let gate;
-  const server = createServer(async (request, response) => {
+  async function book(request, response) {
     const transfer = await text(request);
     ledger.set(request.headers['idempotency-key'], transfer);
     requests.push(transfer);
     await gate?.promise;
     response.end();
-  });
+  }
+  const server = createServer((request, response) => void book(request, response));
   await once(server.listen(0, '127.0.0.1'), 'listening');
 
   return {

@@ -68,7 +68,8 @@ describe('a child whose restart always fails', () => {
       await world.crash('b');
       await world.clock.advance(25);
       expect(world.children().at(-1)).toBe('b:restarting');
-      expect(await world.tree.startChild('root', child('b'))).toEqual(refusal('already_present'));
+      const again = strategy === 'simple_one_for_one' ? { id: 'b' } : child('b');
+      expect(await world.tree.startChild('root', again)).toEqual(refusal('already_present'));
       expect(await world.tree.restartChild('root', 'b')).toEqual(refusal('restarting'));
       expect(await world.tree.deleteChild('root', 'b')).toEqual(refusal('restarting'));
       expect(await world.tree.terminateChild('root', 'b')).toEqual({ ok: true });

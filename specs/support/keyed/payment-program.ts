@@ -41,7 +41,8 @@ const REQUESTS = {
   isStopping: async () => tree.snapshotOf('order')?.value === 'stopping',
 };
 
-process.on('message', async ([id, name, ...args]) => {
+async function answer([id, name, ...args]) {
   process.send([id, await REQUESTS[name](...args).catch(({ code }) => ({ error: code }))]);
-});
+}
+process.on('message', (request) => void answer(request));
 process.send(['ready']);

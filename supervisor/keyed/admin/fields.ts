@@ -37,7 +37,11 @@ export const failureName = (pool: Pick<Kind, 'firstSlot'>, name: string): string
  * Identifies what computes each field: its function, and a `migrate` that changes the function's input.
  * The mark of a slot in `releaseScans` contains those of the fields that are indexed in it.
  */
-export function fieldMarksOf({ fields = {}, tag, template }: Omit<Kind, 'firstSlot'>): Record<string, string> {
+export function fieldMarksOf({
+  fields = {},
+  tag,
+  template,
+}: Omit<Kind, 'firstSlot'>): Record<string, string> {
   const { migrate } = template.resume;
   const migration = migrate ? [tag.version, migrate] : [];
   const markOf = (name: string) => ` field:${hashOf(String([name, fields[name], ...migration]))};`;
