@@ -35,6 +35,8 @@ const MESSAGE_BYTES = 500;
 const SWEEP_MS = 100;
 /** The pause between two counts of a long queue, in which other work can run. */
 const CATCH_UP_MS = 1;
+/** How long an application's transaction waits for a read that a pooler may queue behind it. */
+const REUSE_CHECK_MS = 1000;
 
 export interface OutgoingMessage extends PostedMessage {
   /** The maximum number of messages that may be queued for the recipient. */
@@ -107,7 +109,7 @@ export class SendQueue {
   }
 
   /**
-   * Stores a message in the application's transaction. It waits for no other connection, because the
+   * Stores a message in the application's transaction. It needs no other connection, because the
    * application's transactions may hold all connections of a pooler.
    */
   async addWith(client: SqlClient, message: OutgoingMessage): Promise<void> {
@@ -129,12 +131,10 @@ export class SendQueue {
     const admission = (this.#admissions.get(client) ?? Promise.resolve()).then(admit, admit);
     this.#admissions.set(client, admission);
 
-    // Only the duplicate of a client that may not read IDs needs another connection.
-    const readReuse = async () => (isLate ? [] : store.reusedIds([message]));
     const post = async (): Promise<DurableReceipt> => {
       if (!(await admission)) throw mailboxFull(message);
       const { isDuplicate, isReused } = await store.postWith!(transaction, message);
-      if (isReused ?? (await this.#loop.retry('Reading event ids', readReuse)).length > 0)
+      if (isReused ?? (await this.#isSoonFoundReused(message)))
         throw eventRefused(message.path, ID_REUSED);
       return { isDuplicate };
     };
@@ -144,6 +144,17 @@ export class SendQueue {
     isLate = true;
     if (receipt) message.resolve(receipt);
     else this.#timeOut(message);
+  }
+
+  /** For a client that may not read IDs. If the answer is late, the event counts as a duplicate. */
+  async #isSoonFoundReused(message: OutgoingMessage): Promise<boolean> {
+    const { clock, report } = this.#scope;
+    const check = this.#reusedAmong([message]).then(({ size }) => size > 0);
+    const waitMs = Math.min(REUSE_CHECK_MS, (message.deadlineMs - clock.monotonicNow()) / 2);
+    const isReused = await withTimeout(clock, Math.max(0, waitMs), check);
+    if (isReused === undefined)
+      void check.then((wasReused) => wasReused && report(eventRefused(message.path, ID_REUSED)));
+    return isReused ?? false;
   }
 
   /** Returns the duplicates whose ID belongs to an event of another type. */

@@ -493,6 +493,16 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       },
     );
 
+    it('refuses a reused id for a role that may not read ids', async () => {
+      const { client, sendIn } = await smallMailboxes(server.url);
+      expect(await sendIn('BEGIN', 1, { id: 'a' })).toBe('stored');
+      const tree = await start({ owns: false });
+      await client.query(`BEGIN; SET LOCAL ROLE ${schema}`);
+      const reuse = tree.sendDurably(ORDER, { type: 'close' }, { id: 'a', client });
+      await expect(reuse).rejects.toMatchObject({ details: { reason: 'id_reused' } });
+      await client.query('ROLLBACK');
+    });
+
     it('keeps the order of its events, which fill no mailbox before the commit', async () => {
       const { client, send } = await smallMailboxes(server.url);
       const items = [1, 2, 3, 4, 5, 6];
