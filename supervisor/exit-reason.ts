@@ -28,16 +28,20 @@ export const causeOf = (reason: ExitReason): unknown =>
   reason.type === 'error' || reason.type === 'shutdown' ? reason.cause : undefined;
 
 /** Wraps a thrown value in a coded error. */
-export function codedCause(path: string, thrown: unknown): CodedError {
+export function codedCause(path: string, thrown: unknown, what = 'crashed'): CodedError {
   if (thrown instanceof CodedError) return thrown;
   const description =
     thrown instanceof Error ? `${thrown.name}: ${thrown.message}` : errorMessage(thrown);
-  const sentence = `${path} crashed with ${description.replace(/\.$/, '')}.`;
+  const sentence = `${path} ${what} with ${description.replace(/\.$/, '')}.`;
   return supervisorError('MESH_ERR_SUPERVISOR_CHILD_CRASHED', sentence, {
     cause: thrown,
     details: { path },
   });
 }
+
+/** The same for a step that was undone, after which the actor keeps running. */
+export const rejectionCause = (path: string, thrown: unknown): CodedError =>
+  codedCause(path, thrown, 'rejected the event');
 
 /** Converts an exit reason to the form used in reports. */
 export function exitReasonJson(path: string, reason: ExitReason): ExitReasonJson {

@@ -312,7 +312,11 @@ function formatCause(path: string, { code, message, hint, cause }: ErrorJson): s
   let first = cause;
   while (first && 'cause' in first && first.cause) first = first.cause;
   const more = first && !message.includes(first.message) ? `Cause: ${first.message}` : '';
-  const sentences = [message.replace(`${path} crashed with `, ''), more, hint];
+  const sentences = [
+    message.replace(`${path} crashed with `, '').replace(`${path} rejected the event with `, ''),
+    more,
+    hint,
+  ];
   return `${sentences.filter(Boolean).map(punctuated).join(' ')} (${code})`;
 }
 

@@ -53,7 +53,7 @@ export class IgnoredEvents {
     this.#warnings.warn(
       `${type} ${snapshot.machine.id} ${state}`,
       () =>
-        `${path} ignored the stored event ${type} in the state ${state}: ${why}. If it can come early, keep it in the context. To ignore it on purpose, add an empty transition for it.`,
+        `${path} ignored the stored event ${type}${state && ` in the state ${state}`}: ${why}. If it can come early, keep it in the context. To ignore it on purpose, add an empty transition for it.`,
     );
     return { atMs: this.#clock.now(), type, state, why: why.slice(0, TEXT_CHARS_MAX) };
   }

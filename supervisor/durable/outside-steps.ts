@@ -10,7 +10,7 @@ import type { EventObject } from 'xstate';
 import { CHILD, childPartOf, type Addressed } from '../child-path.ts';
 import type { Cell, Delivery } from '../delivery/cell.ts';
 import { isCommand } from '../delivery/commands.ts';
-import { codedCause } from '../exit-reason.ts';
+import { rejectionCause } from '../exit-reason.ts';
 import { childPathOf } from '../xstate/child-machines.ts';
 import { internals, isMachine, isOwn } from '../xstate/shape.ts';
 import type { AwaitedEvent } from './acknowledgements.ts';
@@ -196,7 +196,7 @@ export class OutsideSteps {
   #reject({ cell, input, awaited }: OutsideStep, failure: Failure): void {
     const { path, persistence } = this.#actor;
     persistence.host.reportRejection({ cell, event: input.event, ...failure }, !!awaited);
-    awaited?.reject(codedCause(path, failure.error));
+    awaited?.reject(rejectionCause(path, failure.error));
   }
 }
 

@@ -30,7 +30,7 @@ export function protect(context: unknown, ...others: unknown[]) {
 }
 
 export const inPlaceWarning = (machine: string, event: string, field: string): string =>
-  `In ${machine}, ${event} changes ${field} in place. In production, that also changes earlier snapshots, and every other actor that shares the value, as actors with a literal \`context\` do. Use \`assign\` with a new value.`;
+  `In ${machine}, ${event} changes ${field} in place. In production, that also changes earlier snapshots. Unless the actor is stored, it also changes every other actor that shares the value, as actors with a literal \`context\` do. Use \`assign\` with a new value.`;
 
 type Content = readonly (readonly [unknown, unknown])[];
 

@@ -128,7 +128,7 @@ export class ActorSteps implements EffectSink {
 
   #jsonOf(name: string, value: unknown): string {
     try {
-      return eventJsonOf(this.path, { value }, pathOf);
+      return eventJsonOf(this.path, value === undefined ? {} : { value }, pathOf);
     } catch {
       this.unmodelled.add(`The input of ${name} is not plain data, so a stand-in does not get it.`);
       return '{}';

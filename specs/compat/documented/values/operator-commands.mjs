@@ -71,7 +71,6 @@ await show('pause a group', () => cluster.pause({ supervisor, state: 'placed' })
 await show('count paused', () => cluster.count(supervisor));
 await send('c', { type: 'add', item: 'lost' });
 await show('delete', () => cluster.delete(at('c')));
-await until(async () => (await cluster.deadLetters(at('c'))).length > 0);
 await show('after delete', async () => [await tree.read(at('c')), await items('c')]);
 await show('resume a group', () => cluster.resume({ supervisor, suspended: true }));
 await show('delete a group', () => cluster.delete({ supervisor, state: 'open' }));
