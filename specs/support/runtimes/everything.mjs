@@ -33,7 +33,8 @@ export async function useEverything(journal) {
     await tree.ask(path, { type: 'add' }, { timeoutMs: 50_000 });
     const up = nextStart(tree, path);
     await tree.ask(path, { type: 'crash' }, { timeoutMs: 50_000 }).catch(() => {});
-    if (id !== 'keyed/a') await up;
+    // A stored actor rejects the event instead.
+    if (id === 'plain' || id === 'thread') await up;
     seen[id] = (await tree.ask(path, { type: 'add' }, { timeoutMs: 50_000 })).n;
   }
   seen.page = (await fetch(tree.inspector.url)).status;

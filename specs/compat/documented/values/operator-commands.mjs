@@ -1,7 +1,7 @@
 // The methods of `tree.cluster`, and the metrics that show their effects.
 import { startTree } from 'mycelium-mesh';
 import { PATIENT, at, bugs, shop, stateOf } from './lib/shop.mjs';
-import { show, until } from './lib/show.mjs';
+import { show } from './lib/show.mjs';
 
 const spec = shop({ resume: { from: 'snapshot', history: 3 } });
 const tree = await startTree(spec, { journal: 'shop.sqlite' });
