@@ -14,13 +14,17 @@ export const ANY_INPUT: unknown = new Proxy(() => {}, {
   },
 });
 /** A key such as a date is data, and changes although the machine does not. */
-const DATA_KEY = /^\d|\d{4}/;
+const DATA_KEY = /^\d|(?<![a-z])\d{4}/i;
 
 /** Returns undefined if the context cannot be built from this input alone. */
-export function initialContext(machine: AnyStateMachine, input: () => unknown): Fields | undefined {
+export function initialContext(
+  machine: AnyStateMachine,
+  input: () => unknown,
+  self: unknown = { id: '' },
+): Fields | undefined {
   const { context } = machine.config as { readonly context?: unknown };
   try {
-    const scope = () => ({ input: input() ?? {}, spawn: () => {}, self: { id: '' } });
+    const scope = () => ({ input: input() ?? {}, spawn: () => {}, self });
     return { ...((typeof context === 'function' ? context(scope()) : context) as object) };
   } catch {
     return undefined;
@@ -33,7 +37,9 @@ const neutralContexts = new WeakMap<AnyStateMachine, Fields | undefined>();
 export function neutralContext(machine: AnyStateMachine): Fields | undefined {
   if (!neutralContexts.has(machine)) {
     const compute = () =>
-      initialContext(machine, () => ({})) ?? initialContext(machine, () => ANY_INPUT);
+      initialContext(machine, () => ({})) ??
+      initialContext(machine, () => ANY_INPUT) ??
+      initialContext(machine, () => ANY_INPUT, ANY_INPUT);
     const context = compute();
     neutralContexts.set(machine, context && withStableKeys(context, compute() ?? {}, [context]));
   }
