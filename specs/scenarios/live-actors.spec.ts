@@ -268,7 +268,10 @@ describe('the tutorial for live actors', () => {
         },
         async 'still serving'() {
           using http2 = followOverHttp2(meshPort);
-          await connect('/rooms/old?user=eve', http2).send({ type: 'say', text: 'old' });
+          await connect('/rooms/old?user=eve', { fetch: http2.fetch }).send({
+            type: 'say',
+            text: 'old',
+          });
           await killAndRelease(cwd, pages);
           for (const page of pages) await page.evaluate('globalThis.isOver = true');
           const counts = await writing;

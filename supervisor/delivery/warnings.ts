@@ -91,15 +91,18 @@ export class DeliveryWarnings extends LimitedWarnings {
     });
   }
 
-  misdirected(path: string, { type }: EventObject, id: string): Error {
-    const name = id.slice(0, NAME_CHARS_MAX);
-    const likely = this.#nearestPath(name) ?? 'PATH';
+  misdirected(path: string, { type }: EventObject, id: string | undefined): Error {
+    const name = id?.slice(0, NAME_CHARS_MAX);
+    const why =
+      name === undefined
+        ? 'the target of its `sendTo` is undefined.'
+        : `system.get('${name}') found no actor. A systemId is visible only within its own child. ` +
+          `Address another child by its path: system.get('${this.#nearestPath(name) ?? 'PATH'}').`;
     return supervisorError(
       'MESH_ERR_SUPERVISOR_EVENT_INVALID',
-      `${path} cannot send ${type}, because system.get('${name}') found no actor. A systemId is visible ` +
-        `only within its own child. Address another child by its path: system.get('${likely}').`,
+      `${path} cannot send ${type}, because ${why}`,
       {
-        hint: 'If the actor is optional, test the ref before you send to it.',
+        hint: 'If the actor is optional, test the ref before you send to it. To answer a request, use `reply`.',
         details: { path, type, id: name },
       },
     );

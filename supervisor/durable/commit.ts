@@ -190,7 +190,6 @@ export class PendingCommit {
   /** Serializes the current state. */
   seal(): void {
     const { steps, serializer } = this.#actor;
-    steps.beforeSeal();
     const dirty = this.#dirty;
     let record: Batch['record'];
     try {

@@ -124,6 +124,7 @@ export class Effects {
     data.beforeEffects();
     for (const effect of effects) {
       if (effect.request) data.showStep(effect.request.step);
+      if (effect.request?.kind !== 'action') data.checkActions();
       this.#run(effect);
     }
     rejoin?.();

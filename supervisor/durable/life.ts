@@ -42,6 +42,7 @@ export class Life {
   repeatedWork: RepeatedWork | undefined = undefined;
   /** The callbacks and observables that start after the next commit. Until then, other events wait. */
   startingCallbacks = 0;
+  hasCallbacks = false;
   /** The cleanups of stopped callbacks that wait behind other effects. */
   cleanups: Set<() => void> | undefined = undefined;
   readonly isResumed: boolean;

@@ -17,6 +17,9 @@ import type { AwaitedEvent } from './acknowledgements.ts';
 import type { StepMarks } from './commit.ts';
 import type { DurableActor } from './durable-actor.ts';
 
+/** The undo keeps the data of each step in memory, so a backlog ends after this many values. */
+const VALUES_MAX = 2_000_000;
+
 export interface OutsideStep {
   readonly cell: Cell;
   readonly input: Delivery;
@@ -27,8 +30,6 @@ export interface OutsideStep {
   failure: { readonly error: unknown; readonly childPath?: string | undefined } | undefined;
   /** Set if the step must be neither repeated nor left tentative. */
   isLast: boolean;
-  /** Set if its undo also takes back what earlier steps have changed in place. */
-  hasOthersChanges?: boolean;
 }
 
 export class OutsideSteps {
@@ -39,6 +40,7 @@ export class OutsideSteps {
   readonly #whenFinal: (() => void)[] = [];
   #isRepeating = false;
   #takeBacks = 0;
+  #values = 0;
 
   constructor(actor: DurableActor) {
     this.#actor = actor;
@@ -46,11 +48,9 @@ export class OutsideSteps {
 
   /** Called before every step. A start has no input. */
   begin(cell: Cell, input: Delivery | undefined): void {
-    const { commit, data } = this.#actor;
     if (input === undefined || !this.#isOutside(cell.top, input)) this.finalize();
     else {
-      if (this.#steps.length === 0 && this.#actor.defersEffects) data.endShadow();
-      const marks = commit.stepMarks;
+      const marks = this.#actor.commit.stepMarks;
       this.open = {
         cell,
         input,
@@ -61,7 +61,6 @@ export class OutsideSteps {
         isLast: false,
       };
     }
-    data.beginStep();
   }
 
   /** The steps of a thread happen elsewhere. */
@@ -73,51 +72,30 @@ export class OutsideSteps {
 
   /** Called after every step. */
   end(): void {
-    const { commit, data, defersEffects } = this.#actor;
+    const { commit, data, life, defersEffects } = this.#actor;
     const step = this.open;
-    if (step === undefined) {
-      if (data.isDue(false) || data.isLarge) data.endShadow();
-      return;
-    }
+    const { added, size } = data.endStep(step?.undoLog);
+    if (step === undefined) return;
 
     this.open = undefined;
     this.#steps.push(step);
-    if ((step.failure || data.isDue(defersEffects)) && !this.#endShadow()) return;
-
     if (step.failure) {
       this.#undo(1);
-      this.#reject(step, step.failure);
-      return;
+      return this.#reject(step, step.failure);
     }
 
-    step.isLast ||= this.#isRepeating || data.isDoubtful || data.isLarge || commit.isUnwritable;
-    if (step.isLast) commit.seal();
-    // A step whose effects have run must not be repeated.
-    else if (!defersEffects || this.#isHarmless(step)) this.sealed();
-  }
+    // The first undo is that of the snapshot.
+    const hasOtherChanges = step.undoLog.length > 1;
+    if (added?.hasBulk) this.#values += size;
+    step.isLast ||= this.#isRepeating || commit.isUnwritable || added?.isDoubtful === true;
+    // A callback could get the event of the next step, which must then not be repeated.
+    step.isLast ||= (hasOtherChanges && life.hasCallbacks) || this.#values > VALUES_MAX;
+    if (step.isLast) return commit.seal();
 
-  /** Whether the step has only changed a state and a few short values. A backlog of those keeps no undo in memory. */
-  #isHarmless({ cell, undoLog }: OutsideStep): boolean {
-    const { data } = this.#actor;
-    if (this.#steps.length > 1 || undoLog.length > 1 || data.hasBulk || data.hasShadow)
-      return false;
-    return isMachine(internals(cell.actor).logic);
-  }
-
-  /** Returns false if the steps were repeated, to find out which of them changes data in place. */
-  #endShadow(): boolean {
-    const { data, commit, persistence, tag, defersEffects } = this.#actor;
-    const changed = data.endShadow();
-    const last = this.#steps.at(-1);
-    if (changed === undefined) return true;
-    if (!changed.isShared || defersEffects) last?.undoLog.push(changed.undo);
-    if (last) last.hasOthersChanges = changed.isShared;
-    if (!changed.isShared || !(last?.failure || commit.hasWaitingEffects)) return true;
-
-    persistence.changingInPlace.add(tag.machine);
-    if (!defersEffects || !last) return true;
-    this.#repeat(this.#undo(this.#steps.length));
-    return false;
+    // A state and a few short values can always be stored, and effects that have run must not be repeated.
+    const isSafe =
+      !hasOtherChanges && !added?.hasBulk && isMachine(internals(step.cell.actor).logic);
+    if ((isSafe && this.#steps.length === 1) || !defersEffects) this.sealed();
   }
 
   /** Runs `task` once the running step can no longer be undone. */
@@ -138,14 +116,10 @@ export class OutsideSteps {
     if (this.#steps.length > 0 && this.open === undefined) this.#actor.commit.seal();
   }
 
-  beforeSeal(): void {
-    if (!this.#endShadow()) this.beforeSeal();
-  }
-
   /** Called when the state has been serialized. */
   sealed(): void {
     if (this.#steps.length === 0) return;
-    this.#steps.length = 0;
+    this.#steps.length = this.#values = 0;
     if (this.#whenFinal.length > 0) for (const task of this.#whenFinal.splice(0)) task();
   }
 
@@ -155,7 +129,7 @@ export class OutsideSteps {
     if (last === undefined) return false;
     const { commit, life } = this.#actor;
     // A step that has ended the backlog is the likely cause, and then no other needs repeating.
-    const steps = this.#undo(last.isLast && !last.hasOthersChanges ? 1 : this.#steps.length);
+    const steps = this.#undo(last.isLast ? 1 : this.#steps.length);
     const takeBacks = ++this.#takeBacks;
     // If the actor's own work cannot be stored, it crashes, and its next incarnation gets the events.
     commit.seal();

@@ -11,32 +11,26 @@ import type { DurableActor } from './durable-actor.ts';
 import { journalError } from './errors.ts';
 import { Shadow, reverse, type Change } from './shadow.ts';
 
-/** Each step gets a shadow of its own up to this size. Above it, a backlog must not cost its length times the size. */
-const SMALL_VALUES = 200;
-/** A shadow keeps the data of all its steps in memory, so it ends at this size. */
-const VALUES_MAX = 2_000_000;
-
-/** A large shadow is used again until replaced data has made it this many times its first size. */
-const GROWTH_MAX = 8;
+/** A smaller shadow is built anew for each step, which is cheaper than keeping it. */
+const KEPT_VALUES_MIN = 200;
+/** A shadow is used again until replaced data has made it this many times its first size. */
+const GROWTH_MAX = 4;
 
 interface StepChanges {
   readonly step: number;
   readonly changes: readonly Change[];
 }
 
-type WithContext = { status: string; context?: unknown };
+type WithData = { readonly status: string; readonly context?: unknown; readonly input?: unknown };
 
 export class OwnData {
   /** Counts the steps. */
   step = 0;
-  /** Set if the current step has added a value that may not be storable. */
-  isDoubtful = false;
-  /** See `Copier.hasBulk`. */
-  hasBulk = false;
+  /** Copies the new data of the running step, or of the start. */
+  #copier: Copier | undefined = undefined;
   readonly #actor: DurableActor;
   #shadow: Shadow | undefined = undefined;
-  #shadowStep = 0;
-  /** The last shadow, if it is large and still true. It is weak, so that an idle actor's data is not in memory twice. */
+  /** The last shadow, if it is large and nothing had changed. It is weak, so that an idle actor's data is not in memory twice. */
   #spare: WeakRef<Shadow> | undefined = undefined;
   /** The changes that a waiting effect must not see, oldest first. */
   #hidden: StepChanges[] = [];
@@ -49,106 +43,101 @@ export class OwnData {
     this.#actor = actor;
   }
 
-  get isLarge(): boolean {
-    return this.#shadow !== undefined && this.#shadow.size > VALUES_MAX;
-  }
-
-  beginStep(): void {
-    this.step++;
-    this.isDoubtful = this.hasBulk = false;
-  }
-
-  #note({ isDoubtful, hasBulk }: Copier): void {
-    this.isDoubtful ||= isDoubtful;
-    this.hasBulk ||= hasBulk;
+  has(container: object): boolean {
+    return this.#shadow?.has(container) ?? false;
   }
 
   #newShadow(): Shadow {
-    const spare = this.#hidden.length === 0 ? this.#spare?.deref() : undefined;
-    return spare ?? new Shadow(this.#actor.serializer.splitter !== undefined);
+    return new Shadow(this.#actor.serializer.splitter !== undefined);
   }
 
   /** Returns what has changed in place, if anything has. */
   #changesIn(shadow: Shadow): Change[] | undefined {
     const changes = shadow.changes();
     const { size, firstSize } = shadow;
-    if (changes || size <= SMALL_VALUES || size > Math.min(GROWTH_MAX * firstSize, VALUES_MAX))
-      this.#spare = undefined;
+    if (changes || size < KEPT_VALUES_MIN || size > GROWTH_MAX * firstSize) this.#spare = undefined;
     else if (this.#spare?.deref() !== shadow) this.#spare = new WeakRef(shadow);
     return changes;
   }
 
-  /** Called for a machine that starts with a context which does not come straight from its record. */
-  copyAll({ actor }: Cell): void {
-    const snapshot = snapshotOf(actor) as WithContext | undefined;
-    if (snapshot?.status !== 'active' || !snapshot.context) return;
-    const copier = new Copier(this.#shadow);
-    const context = copier.copy(snapshot.context);
-    this.#note(copier);
-    // Actors may share their initial snapshot.
-    setSnapshot(internals(actor), { ...snapshot, context } as never);
+  /** Ends the start. A context that comes straight from its record needs no copy. */
+  started(cells: readonly Cell[]): void {
+    if (!this.#actor.life.isAsStored) for (const cell of cells) this.#own(cell, true);
+    this.#copier = undefined;
   }
 
-  /** Called before a machine handles an event. Returns its context. */
-  beforeEvent({ actor }: Cell): unknown {
-    const { context } = snapshotOf(actor) as WithContext;
-    if (context === undefined) return undefined;
-    if (this.#shadow === undefined) {
-      this.#shadow = this.#newShadow();
-      this.#shadowStep = this.step;
-    }
-    this.#shadow.add(context);
-    return context;
+  /** Called before a machine handles an event. */
+  beforeEvent(cell: Cell): void {
+    const { context } = snapshotOf(cell.actor) as WithData;
+    if (context === undefined) return;
+    cell.ownContext = context;
+    (this.#shadow ??= this.#spare?.deref() ?? this.#newShadow()).add(context);
   }
 
-  afterEvent({ actor }: Cell, before: unknown): void {
-    const snapshot = snapshotOf(actor) as WithContext;
-    if (snapshot.context === before || snapshot.status !== 'active') return;
-    const copier = new Copier(this.#shadow);
-    // The step's actions keep the original, in which they can find the objects of their event.
-    const context = copier.copyContext(snapshot, before);
-    if (context !== snapshot.context) Reflect.set(snapshot, 'context', context);
-    this.#note(copier);
+  /** The step's actions keep the original context, in which they can find the objects of their event. */
+  afterEvent(cell: Cell): void {
+    this.#own(cell, false);
   }
 
-  /** Whether the shadow must end with the current step. Steps that can be repeated may share one. */
-  isDue(canRepeat: boolean): boolean {
-    if (this.#shadow === undefined) return false;
-    const { commit, persistence, tag } = this.#actor;
-    if (this.#shadow.size <= SMALL_VALUES || (!canRepeat && commit.hasWaitingEffects)) return true;
-    return persistence.changingInPlace.has(tag.machine);
+  #own(cell: Cell, mayShareSnapshot: boolean): void {
+    const snapshot = snapshotOf(cell.actor) as WithData | undefined;
+    const before = cell.ownContext;
+    if (snapshot?.status !== 'active' || snapshot.context === before) return;
+
+    const copier = (this.#copier ??= new Copier(this));
+    const context = (cell.ownContext = copier.copyContext(snapshot, before));
+    if (context === snapshot.context) return;
+    if (mayShareSnapshot) setSnapshot(internals(cell.actor), { ...snapshot, context } as never);
+    else Reflect.set(snapshot, 'context', context);
   }
 
-  /**
-   * Ends the shadow. Returns the undo for what has changed in place, if anything has. It is `isShared`
-   * if the changes may belong to several steps.
-   */
-  endShadow(): { readonly undo: () => void; readonly isShared: boolean } | undefined {
+  /** Returns what a machine passes on within its actor, with the same objects as its context has. */
+  passedOn<Value>(from: Cell, value: Value): Value {
+    const { life, isInTurn } = this.#actor;
+    if (!isInTurn || (!life.cell && life.isAsStored)) return value;
+    if (!life.cell || from.ownContext !== undefined) this.#own(from, false);
+    return (this.#copier?.withCopies(value) ?? value) as Value;
+  }
+
+  /** Called just before a descendant starts. */
+  childStarting(cell: Cell): void {
+    const snapshot = snapshotOf(cell.actor) as WithData;
+    const input = this.passedOn(cell.parent as Cell, snapshot.input);
+    if (input !== snapshot.input) Reflect.set(snapshot, 'input', input);
+    if (this.#actor.life.cell) this.#own(cell, true);
+  }
+
+  /** Returns what the step has added and how many values it has watched, and adds its undo to `undoLog`. */
+  endStep(undoLog?: (() => void)[]): {
+    readonly added?: Copier | undefined;
+    readonly size: number;
+  } {
     const shadow = this.#shadow;
     const changes = shadow && this.#changesIn(shadow);
-    this.#shadow = undefined;
-    if (changes === undefined) return undefined;
+    if (changes) this.#keep(changes, undoLog);
 
-    const copier = new Copier(shadow);
-    for (const { container, contents } of changes) copier.copyItems(container, contents);
-    this.#note(copier);
+    const added = this.#copier;
+    this.#shadow = undefined;
+    if (this.#actor.life.cell) this.#copier = undefined;
+    this.step++;
+    return { added, size: shadow?.size ?? 0 };
+  }
+
+  #keep(changes: readonly Change[], undoLog: (() => void)[] | undefined): void {
+    const copier = (this.#copier ??= new Copier(this));
+    for (const { container, contents } of changes) copier.copyNewItems(container, contents);
 
     const entry = { step: this.step, changes };
     if (this.#actor.commit.hasWaitingEffects) this.#hidden.push(entry);
-    const undo = (): void => {
+    undoLog?.push(() => {
       if (this.#hidden.at(-1) === entry) this.#hidden.pop();
       this.#spare = undefined;
       changes.forEach(reverse);
-    };
-    return { undo, isShared: this.#shadowStep !== this.step };
-  }
-
-  get hasShadow(): boolean {
-    return this.#shadow !== undefined;
+    });
   }
 
   get hasHiddenChanges(): boolean {
-    return this.#hidden.length > 0 || this.hasShadow;
+    return this.#hidden.length > 0;
   }
 
   /** Takes back the changes of all steps that have waiting effects. */
@@ -160,29 +149,34 @@ export class OwnData {
   /** Makes the data what it was at the end of a step. */
   showStep(last: number): void {
     for (let next; (next = this.#hidden[this.#shown]) && next.step <= last; this.#shown++) {
-      this.#checkActions();
+      this.checkActions();
       next.changes.forEach(reverse);
     }
   }
 
   afterEffects(): void {
     const passed = this.#shown;
-    this.#checkActions();
+    this.checkActions();
     if (this.#hidden.length === 0) return;
     this.showStep(Infinity);
     this.#spare = undefined;
     this.#hidden = this.#actor.commit.hasWaitingEffects ? this.#hidden.slice(passed) : [];
   }
 
-  /** The contexts are compared once for all the actions of a commit. */
+  /** The contexts are compared once for all the actions that run in a row. */
   beforeAction(cell: Cell, type: string, context: unknown): void {
-    const actions = (this.#actions ??= { shadow: this.#newShadow(), cell, types: new Set() });
-    actions.types.add(type);
-    actions.shadow.add(context);
+    if (this.#actions === undefined) {
+      const spare = this.#spare?.deref();
+      // Other code may have changed the data since, for which no action is to blame.
+      const shadow = spare && !spare.changes() ? spare : this.#newShadow();
+      this.#actions = { shadow, cell, types: new Set() };
+    }
+    this.#actions.types.add(type);
+    this.#actions.shadow.add(context);
   }
 
   /** An action runs after the commit, so its change would be lost or stored by chance. */
-  #checkActions(): void {
+  checkActions(): void {
     const actions = this.#actions;
     const changes = actions && this.#changesIn(actions.shadow);
     this.#actions = undefined;

@@ -71,7 +71,7 @@ export class Shadow {
   }
 
   #isSkipped(data: unknown): boolean {
-    return this.#skipsFrozen && Object.isFrozen(data);
+    return this.#skipsFrozen && isDeeplyFrozen(data, 0);
   }
 
   has(container: object): boolean {
@@ -92,6 +92,18 @@ export class Shadow {
     }
     return changes && [...changes.values()];
   }
+}
+
+/** The parts compare their maps, sets and dates themselves. */
+function isDeeplyFrozen(data: unknown, depth: number): boolean {
+  if (!Object.isFrozen(data))
+    return data instanceof Date || data instanceof Map || data instanceof Set ? depth > 0 : false;
+  for (const key in data as Fields) {
+    const field = (data as Fields)[key];
+    if (typeof field === 'object' && (depth > DEPTH_MAX || !isDeeplyFrozen(field, depth + 1)))
+      return false;
+  }
+  return true;
 }
 
 const itemsOf = (collection: Map<unknown, unknown> | Set<unknown>): unknown[] =>

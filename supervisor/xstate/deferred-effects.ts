@@ -238,10 +238,12 @@ function deferStart(cell: Cell, actor: ActorInternals): void {
     durableOf(actor).undo.ifRejected(() => events.pop());
   };
   actor.start = () => {
-    const { effects, life, undo } = durableOf(actor);
+    const { effects, life, undo, data } = durableOf(actor);
+    data.childStarting(cell);
     // A callback must hear of the steps that follow its start, so they wait for it.
     const holds = Number(!isPromiseLogic(actor.logic));
     life.startingCallbacks += holds;
+    life.hasCallbacks ||= holds > 0;
     undo.addNote(() => (life.startingCallbacks -= holds));
     actor.earlyEvents ??= [];
 

@@ -11,6 +11,8 @@ export type Container = unknown[] | Fields | Map<unknown, unknown> | Set<unknown
 export const DEPTH_MAX = 200;
 /** Longer arrays are not searched for named properties, which would take a string per index. */
 const SEARCHED_LENGTH_MAX = 16;
+/** An event or an input is searched this deep for the objects of a context, which also ends a cycle. */
+const SEARCHED_DEPTH_MAX = 3;
 const SHORT_CHARS = 200;
 const BUILT_IN: readonly unknown[] = [Map.prototype, Set.prototype, Date.prototype];
 
@@ -62,16 +64,22 @@ export class Copier {
     if (known) return known;
 
     const copy = this.#exactCopyOf(value);
-    (this.#copies ??= new Map()).set(value, copy);
-    this.copyItems(copy, old, depth + 1);
+    (this.#copies ??= new Map()).set(value, copy).set(copy, copy);
+    this.#copyItems(copy, old, depth + 1);
     return Object.isFrozen(value) ? Object.freeze(copy) : copy;
   }
 
   /** `assign` always makes a new context, so only its fields can be shared. */
   copyContext(snapshot: { readonly context?: unknown }, old: unknown): unknown {
-    const context = snapshot.context as Fields;
-    if (!hasActiveNodes(snapshot)) return this.copy(context, old);
+    const { context } = snapshot;
+    const isAssigned = old !== undefined && hasActiveNodes(snapshot);
+    return this.#unlessItThrows(
+      () => (isAssigned ? this.#copyFields(context as Fields, old) : this.copy(context, old)),
+      context,
+    );
+  }
 
+  #copyFields(context: Fields, old: unknown): Fields {
     let copy: Fields | undefined;
     for (const key in context) {
       const field = context[key];
@@ -90,8 +98,41 @@ export class Copier {
     return Object.defineProperties(copy, Object.getOwnPropertyDescriptors(container as object));
   }
 
-  /** Replaces what a container holds with copies. */
-  copyItems(container: Container, old: unknown, depth = 0): void {
+  /** Replaces what has been added to a container in place. `old` is what it held before. */
+  copyNewItems(container: Container, old: Container): void {
+    this.hasBulk = true;
+    this.#unlessItThrows(() => this.#copyItems(container, old), undefined);
+  }
+
+  /** A getter or a proxy that throws cannot be stored either, which then fails the step. */
+  #unlessItThrows<Result>(copy: () => Result, original: Result): Result {
+    try {
+      return copy();
+    } catch {
+      this.isDoubtful = true;
+      return original;
+    }
+  }
+
+  /** Returns the value with the existing copies in place of their originals. It copies only what holds one. */
+  withCopies(value: unknown, depth = 0): unknown {
+    if (!this.#copies || !isContainer(value) || depth > SEARCHED_DEPTH_MAX) return value;
+    const known = this.#copies.get(value) ?? (this.#own?.has(value) && value);
+    if (known) return known;
+
+    let result = value as Fields;
+    for (const [key, { value: field }] of Object.entries(
+      Object.getOwnPropertyDescriptors(result),
+    )) {
+      const copy = this.withCopies(field, depth + 1);
+      if (Object.is(copy, field)) continue;
+      if (result === value) result = shallowCopyOf(value) as Fields;
+      result[key] = copy;
+    }
+    return result;
+  }
+
+  #copyItems(container: Container, old: unknown, depth = 0): void {
     if (Array.isArray(container)) {
       const items: unknown[] = Array.isArray(old) ? old : [];
       for (let at = 0; at < container.length; at++)
@@ -118,6 +159,11 @@ export class Copier {
   }
 }
 
+/** Immer freezes a map or a set by replacing its methods, which is no data. */
+export const isMethodOf = (collection: object, key: string): boolean =>
+  typeof (collection as Fields)[key] === 'function' &&
+  (key in Map.prototype || key in Set.prototype);
+
 /** Whether the container has a getter, or a property that its kind does not have. */
 function isIrregular(container: Container): boolean {
   if (Array.isArray(container))
@@ -125,7 +171,8 @@ function isIrregular(container: Container): boolean {
       container.length <= SEARCHED_LENGTH_MAX && Object.keys(container).length > container.length
     );
   const isBuiltIn = BUILT_IN.includes(Object.getPrototypeOf(container));
-  for (const key in container) if (isBuiltIn || getterOf.call(container, key)) return true;
+  for (const key in container)
+    if (isBuiltIn ? !isMethodOf(container, key) : getterOf.call(container, key)) return true;
   return false;
 }
 

@@ -8,6 +8,7 @@ import {
   fromCallback,
   fromPromise,
   raise,
+  sendParent,
   sendTo,
   spawnChild,
   stopChild,
@@ -362,6 +363,143 @@ describe.each(STORED)('the context of a %s actor', (kind) => {
     expect((await app.tree.read(ACTOR)).context).toEqual({ ...initial(), n: 3 });
     const crashes = app.tree.reports.filter(({ type }) => type === 'crash');
     expect(JSON.stringify(crashes)).toContain('MESH_ERR_JOURNAL_CONTEXT_CHANGED');
+  });
+});
+
+describe.each(STORED)('a %s actor with a large context', (kind) => {
+  const rows = () => Array.from({ length: 300 }, (_, id) => ({ id }));
+  const inPlace = (change) => assign((args) => (change(args), {}));
+
+  it('copies what a step pushes before the next step changes it', async () => {
+    const empty = { tags: [] };
+    const tag = inPlace(({ context }) => context.rows.at(-1).tags.push('tag'));
+    const add = inPlace(({ context }) => context.rows.push({ ...empty }));
+    const on = {
+      add: { actions: [add, () => {}] },
+      tag: { actions: tag },
+      spoil: { actions: [tag, bug] },
+    };
+    await using app = await started(kind, machineOf({ context: () => ({ rows: rows() }), on }));
+    await app.send(ACTOR, 'add', 'tag', 'spoil', 'tag');
+    expect([(await app.tree.read(ACTOR)).context.rows.at(-1).tags, empty.tags]).toEqual([
+      ['tag', 'tag'],
+      [],
+    ]);
+  });
+
+  it('gives a callback each event once, also beside an event that cannot be stored', async () => {
+    const received = [];
+    const socket = fromCallback(({ receive }) => receive(({ type }) => received.push(type)));
+    const on = {
+      't.*': {
+        actions: [inPlace(({ context }) => context.rows.push(1)), forwardTo('socket'), () => {}],
+      },
+      bad: { actions: raise({ type: 'late', run() {} }, { delay: 5 }) },
+    };
+    const config = {
+      context: () => ({ rows: rows() }),
+      invoke: { id: 'socket', src: 'socket' },
+      on,
+    };
+    await using app = await started(kind, machineOf(config, { socket }));
+    await app.send(ACTOR, 't.a', 'bad', 't.b', 't.c');
+    expect(received).toEqual(['t.a', 't.b', 't.c']);
+  });
+
+  it('does not blame an action for what a promise changes in its input', async () => {
+    const sort = fromPromise(async ({ input }) => void input.unshift(input.pop()));
+    const sorting = {
+      entry: () => {},
+      invoke: { src: 'sort', input: ({ context }) => context.rows, onDone: 'idle' },
+    };
+    const states = { idle: { entry: () => {}, on: { go: 'sorting' } }, sorting };
+    await using app = await started(
+      kind,
+      machineOf({ context: () => ({ rows: rows() }), initial: 'idle', states }, { sort }),
+    );
+    for (let round = 0; round < 3; round++) await app.send(ACTOR, 'go');
+    expect(failuresIn(app)).toEqual([]);
+  });
+});
+
+describe.each(STORED)('what a step of a %s actor passes on', (kind) => {
+  const add = assign({ jobs: ({ context }) => [...context.jobs, { name: 'mail' }] });
+  const jobOf = ({ context }) => context.jobs.at(-1);
+  const finished = (args) => ({ type: 'finished', job: jobOf(args) });
+  const remove = {
+    actions: assign({
+      jobs: ({ context, event }) =>
+        context.jobs.filter((job) => job !== (event.job ?? event.output)),
+    }),
+  };
+  const actors = {
+    send: fromPromise(async ({ input }) => input.job),
+    echo: machineOf({ on: { finished: { actions: sendParent(({ event }) => event) } } }),
+  };
+
+  it.each([
+    [
+      'an input',
+      { invoke: { src: 'send', input: (args) => ({ job: jobOf(args) }), onDone: remove } },
+    ],
+    ['a delayed event', { entry: raise(finished, { delay: 10 }) }],
+    ['an event for a child', { entry: sendTo('echo', finished) }],
+  ])('holds the same objects as its context: %s', async (_, working) => {
+    const states = { idle: { on: { add: { target: 'working', actions: add } } }, working };
+    const config = {
+      context: { jobs: [] },
+      invoke: { id: 'echo', src: 'echo' },
+      on: { finished: remove },
+    };
+    await using app = await started(
+      kind,
+      machineOf({ ...config, initial: 'idle', states }, actors),
+    );
+    await app.send(ACTOR, 'add');
+    await app.tree.advance(10);
+    const { value, context } = await app.tree.read(ACTOR);
+    expect([value, context.jobs]).toEqual(['working', []]);
+  });
+});
+
+describe('a durable actor', () => {
+  it('stores a map that was frozen by replacing its methods, as Immer does', async () => {
+    const frozen = () => Object.freeze(Object.assign(new Map([[1, {}]]), { set: bug, clear: bug }));
+    const logic = machineOf({ on: { go: { actions: assign({ map: frozen }) } } });
+    await using app = await started('durable', logic);
+    await app.send(ACTOR, 'go');
+    await app.start(logic);
+    expect((await app.tree.read(ACTOR)).context.map).toEqual(new Map([[1, {}]]));
+  });
+
+  it('with parts shares nothing with a constant that is frozen only at the top', async () => {
+    const empty = Object.freeze({ items: [] });
+    const add = assign(({ context }) => (context.cart.items.push('item'), {}));
+    const logic = machineOf({
+      on: { clear: { actions: assign({ cart: empty }) }, add: { actions: add } },
+    });
+    const child = { resume: { from: 'snapshot', parts: true } };
+    await using app = await started('durable', logic, { child });
+    await app.send(ACTOR, 'clear', 'add');
+    expect([(await app.tree.read(ACTOR)).context.cart.items, empty.items]).toEqual([['item'], []]);
+  });
+
+  it('handles the events in its mailbox before its tree stops', async () => {
+    const logic = machineOf({
+      context: { n: 0 },
+      on: { add: { actions: assign({ n: ({ context }) => context.n + 1 }) } },
+    });
+    await using app = await started('durable', logic);
+    for (let sent = 0; sent < 3000; sent++) app.tree.send(ACTOR, { type: 'add' });
+    await app.start(logic);
+    expect((await app.tree.read(ACTOR)).context.n).toBe(3000);
+  });
+
+  it('rejects a step whose `sendTo` has no target', async () => {
+    const actions = [log(), sendTo(({ context }) => context.bank, { type: 'charge' })];
+    await using app = await started('durable', machineOf({ on: { pay: { actions } } }));
+    await app.send(ACTOR, 'pay');
+    expect([await app.logAt(ACTOR), failuresIn(app)]).toEqual([[], ['rejection']]);
   });
 });
 

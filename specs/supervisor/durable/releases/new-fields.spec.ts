@@ -11,7 +11,9 @@ const options = {
 
 function withWarnings(kind) {
   const warnings = [];
-  const logger = ({ level, message }) => level === 'warn' && warnings.push(message);
+  // The machines ignore the events that create and wake them.
+  const logger = ({ level, message }) =>
+    level === 'warn' && !message.includes('ignored the stored event') && warnings.push(message);
   return Object.assign(releases(kind, { logger }), { warnings });
 }
 
