@@ -14,6 +14,8 @@ const SEARCHED_LENGTH_MAX = 16;
 /** An event or an input is searched this deep for the objects of a context, which also ends a cycle. */
 const SEARCHED_DEPTH_MAX = 3;
 const SHORT_CHARS = 200;
+/** A longer text may make its record too large. */
+const LONG_CHARS = 100_000;
 const BUILT_IN: readonly unknown[] = [Map.prototype, Set.prototype, Date.prototype];
 
 /** Other objects, such as a client, an error or a child's snapshot, stay shared. */
@@ -178,6 +180,7 @@ function isIrregular(container: Container): boolean {
 
 function isSurelyStorable(value: unknown): boolean {
   if (typeof value === 'number') return Number.isFinite(value);
+  if (typeof value === 'string') return value.length <= LONG_CHARS;
   if (typeof value !== 'object') return typeof value !== 'function' && typeof value !== 'symbol';
   return value === null || CELL in value || value instanceof PathRef;
 }
