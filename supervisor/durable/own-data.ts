@@ -3,8 +3,9 @@
  * it in place. New data is copied after each transition. What a step changes in place is found with a
  * shadow, so that the step can be undone, and the effects of earlier steps do not see the change.
  */
+import type { AnyActorScope } from 'xstate';
 import type { Cell } from '../delivery/cell.ts';
-import { setSnapshot, snapshotOf } from '../xstate/internals.ts';
+import { scopeOf, setSnapshot, snapshotOf } from '../xstate/internals.ts';
 import { Copier } from '../xstate/own-context.ts';
 import { internals } from '../xstate/shape.ts';
 import type { DurableActor } from './durable-actor.ts';
@@ -93,8 +94,8 @@ export class OwnData {
 
   /** Returns what a machine passes on within its actor, with the same objects as its context has. */
   passedOn<Value>(from: Cell, value: Value): Value {
-    const { life, isInTurn } = this.#actor;
-    if (!isInTurn || (!life.cell && life.isAsStored)) return value;
+    const { life, isInTurn, defersEffects } = this.#actor;
+    if (!isInTurn || (!life.cell && (life.isAsStored || !defersEffects))) return value;
     if (!life.cell || from.ownContext !== undefined) this.#own(from, false);
     return (this.#copier?.withCopies(value) ?? value) as Value;
   }
@@ -104,7 +105,11 @@ export class OwnData {
     const snapshot = snapshotOf(cell.actor) as WithData;
     const input = this.passedOn(cell.parent as Cell, snapshot.input);
     if (input !== snapshot.input) Reflect.set(snapshot, 'input', input);
-    if (this.#actor.life.cell) this.#own(cell, true);
+    const { life, defersEffects } = this.#actor;
+    if (!life.cell || snapshot.context === undefined) return;
+    if (defersEffects) this.#own(cell, true);
+    // Its initial actions run when it starts, and may change its context.
+    else (scopeOf(cell.actor) as AnyActorScope).defer(() => this.#own(cell, true));
   }
 
   /** Returns what the step has added and how many values it has watched, and adds its undo to `undoLog`. */

@@ -58,7 +58,10 @@ export class TreeProcess {
 
     await rest();
     for (let timers = 0; !hasStopped && timers < SHUTDOWN_TIMERS_MAX; timers++) {
-      await this.clock.step(0);
+      // The grace period of running promises ends like this, and must not let the program's time pass.
+      await new Promise<void>((resolve) => this.clock.whenSettled(resolve));
+      await rest();
+      if (!hasStopped) await this.clock.step(0);
       await rest();
     }
   }
