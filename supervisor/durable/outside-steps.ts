@@ -30,6 +30,8 @@ export interface OutsideStep {
   failure: { readonly error: unknown; readonly childPath?: string | undefined } | undefined;
   /** Set if the step must be neither repeated nor left tentative. */
   isLast: boolean;
+  /** With periodic durability, work stops at once. After an undo, only a restart brings it back. */
+  hasStoppedWork?: boolean;
 }
 
 export class OutsideSteps {
@@ -167,10 +169,11 @@ export class OutsideSteps {
     host.run(top, () => top.host.deliverAgain(inputs));
   }
 
-  #reject({ cell, input, awaited }: OutsideStep, failure: Failure): void {
+  #reject({ cell, input, awaited, hasStoppedWork }: OutsideStep, failure: Failure): void {
     const { path, persistence } = this.#actor;
     persistence.host.reportRejection({ cell, event: input.event, ...failure }, !!awaited);
     awaited?.reject(rejectionCause(path, failure.error));
+    if (hasStoppedWork) persistence.host.fail(cell.top, failure.error);
   }
 }
 

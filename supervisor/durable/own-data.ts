@@ -168,8 +168,9 @@ export class OwnData {
     this.#hidden = this.#actor.commit.hasWaitingEffects ? this.#hidden.slice(passed) : [];
   }
 
-  /** The contexts are compared once for all the actions that run in a row. */
+  /** The contexts are compared once for all of a machine's actions that run in a row. */
   beforeAction(cell: Cell, type: string, context: unknown): void {
+    if (this.#actions?.cell !== cell) this.checkActions();
     if (this.#actions === undefined) {
       const spare = this.#spare?.deref();
       // Other code may have changed the data since, for which no action is to blame.

@@ -193,11 +193,19 @@ export function watchExit(durable: DurableActor, cell: Cell): void {
  * Aborting a promise and cleaning up a callback cannot be undone, so they wait until the step is final.
  * A callback also waits for the earlier effects, which may be meant for it. Its machine sees it stop now.
  */
-function stopWork({ steps, effects, life }: DurableActor, cell: Cell, stop: () => void): void {
+function stopWork(durable: DurableActor, cell: Cell, stop: () => void): void {
+  const { steps, effects, life, undo } = durable;
   const actor = internals(cell.actor);
+  if (steps.open && !durable.defersEffects) {
+    // The step's other effects do not wait, and must follow this one.
+    steps.open.isLast = steps.open.hasStoppedWork = true;
+    undo.ifRejected(() => setStatus(actor, STOPPED));
+    return stop();
+  }
+
   const { top } = cell;
-  const mayWait =
-    !isPromiseLogic(actor.logic) && !top.exit && top === life.cell && life.storesSteps;
+  const isFailing = top.exit !== undefined || internals(top.actor)._snapshot?.status === 'error';
+  const mayWait = !isPromiseLogic(actor.logic) && !isFailing && top === life.cell;
   const isBehind = mayWait && effects.mayReachCallback;
   if (!isBehind && !steps.open) return stop();
 
@@ -214,8 +222,8 @@ function stopWork({ steps, effects, life }: DurableActor, cell: Cell, stop: () =
   const cleanups = (life.cleanups ??= new Set());
   const cleanup = (): void => void (cleanups.delete(cleanup) && finish());
   cleanups.add(cleanup);
-  durableOf(actor).undo.ifRejected(() => cleanups.delete(cleanup));
-  durableOf(actor).addEffect(cell, cleanup);
+  undo.ifRejected(() => cleanups.delete(cleanup));
+  durable.addEffect(cell, cleanup);
 }
 
 /** Lets a supervised actor reject an outside event instead of failing. */

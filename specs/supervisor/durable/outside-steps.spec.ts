@@ -503,6 +503,27 @@ describe('a durable actor', () => {
   });
 });
 
+describe('an actor with periodic durability', () => {
+  it('closes a socket before it opens the next, and restarts if that step is undone', async () => {
+    const seen = [];
+    const socket = fromCallback(() => (seen.push('opened'), () => seen.push('closed')));
+    const on = {
+      again: { target: 'open', reenter: true },
+      leave: { target: 'closed', actions: assign({ amount: Number.NaN }) },
+    };
+    const states = { open: { invoke: { src: 'socket' }, on }, closed: {} };
+    await using app = await started('batched', machineOf({ initial: 'open', states }, { socket }));
+    await app.send(ACTOR, 'again');
+    await app.tree.advance(2000);
+    await app.send(ACTOR, 'leave');
+    expect(seen).toEqual(['opened', 'closed', 'opened', 'closed', 'opened']);
+    expect([(await app.tree.read(ACTOR)).value, failuresIn(app)]).toEqual([
+      'open',
+      ['rejection', 'crash'],
+    ]);
+  });
+});
+
 describe('a subscriber of a durable actor', () => {
   const logic = machineOf(
     {
