@@ -42,7 +42,10 @@ describe('invitePeer with `reuse`', () => {
     await using bob = await start('bob');
     await using eve = await start('eve');
     const invite = () => api.invitePeer(alice, { name: 'bob', reuse: true });
-    const first = await api.joinPeer(bob, { ...(await invite()), name: 'alice' });
+    const first = await api.joinPeer(bob, {
+      invitation: (await invite()).invitation,
+      name: 'alice',
+    });
 
     const { invitation } = await invite();
     await expectRefusal(

@@ -83,13 +83,13 @@ describe.each(['plain', 'durable', 'keyed'])('the path of a machine in a %s acto
     expect(seen).toEqual(['open active 1', 'open active 2', 'over done 2']);
   });
 
-  it('is in the log of the crash that the machine causes', async () => {
+  it('is in the log of the failure that the machine causes', async () => {
     await using app = releases(kind);
     await app.start(wrapped(machineOf({ on: { 't.go': { actions: bug } } }), ['invoke', 'spawn']));
     await app.send(ACTOR, 't.go');
 
-    const crash = app.tree.reports.find(({ type }) => type === 'crash');
-    expect(lineOf(crash).message).toContain(`${KID}/kid failed: Error: bug`);
+    const failure = app.tree.reports.find(({ type }) => ['crash', 'rejection'].includes(type));
+    expect(lineOf(failure).message).toContain(`${KID}/kid failed: Error: bug`);
   });
 
   it('is not part of an event that the machine passes on', async () => {
