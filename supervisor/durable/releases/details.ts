@@ -26,7 +26,8 @@ export function partsOf(root: unknown): string[] {
     if (parts.length > PARTS_MAX) break;
     const definition = Object(value) === value ? definitionOf(value as Parts) : value;
     if (typeof definition !== 'object' || definition instanceof RegExp)
-      parts.push(String(definition as RegExp));
+      // oxlint-disable-next-line typescript/no-base-to-string -- Only a primitive, a function or a pattern gets here.
+      parts.push(String(definition));
     if (Object(definition) !== definition) continue;
 
     // Zod computes a default in a getter, and it may differ each time.
