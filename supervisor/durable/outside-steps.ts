@@ -161,7 +161,7 @@ export class OutsideSteps {
     const { top } = (steps[0] as OutsideStep).cell;
     const inputs = steps.map(({ cell, input, awaited }) => {
       if (awaited) acknowledgements.add(input.event, awaited);
-      // A repeated step creates its child machines anew.
+      // A repeated step creates new child machines.
       const path = cell.parent && childPathOf(cell);
       if (path) (input.event as Addressed)[CHILD] = childPartOf(path);
       return [path ? top : cell, input] as const;

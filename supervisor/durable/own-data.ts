@@ -12,7 +12,7 @@ import type { DurableActor } from './durable-actor.ts';
 import { journalError } from './errors.ts';
 import { Shadow, reverse, type Change } from './shadow.ts';
 
-/** A smaller shadow is built anew for each step, which is cheaper than keeping it. */
+/** A smaller shadow is rebuilt for each step, which is cheaper than keeping it. */
 const KEPT_VALUES_MIN = 200;
 /** A shadow is used again until replaced data has made it this many times its first size. */
 const GROWTH_MAX = 4;

@@ -28,7 +28,7 @@ type Fields = Record<PropertyKey, unknown>;
 export type Conformed =
   /** The context has the schema's defaults. It is the same object if it lacked none. */
   | { readonly type: 'valid'; readonly context: object; readonly problem?: string }
-  /** `unchecked`: the context is valid, but the schema's defaults cannot be told from its transforms. */
+  /** `unchecked`: the context is valid, but the schema's defaults and transforms are indistinguishable. */
   | { readonly type: 'invalid' | 'unchecked'; readonly problem: string };
 
 const MASK = '*';
