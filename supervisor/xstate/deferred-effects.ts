@@ -276,7 +276,7 @@ function deferStart(cell: Cell, actor: ActorInternals): void {
 
 /**
  * Runs an actor that a later step of the same commit has stopped. XState would have started it, and
- * whether two steps share a commit must not matter. Its machine has moved on, and hears nothing.
+ * whether two steps share a commit must not matter. Its machine has moved on, and hears only the cleanup.
  */
 function startAndStop(actor: ActorInternals, events: readonly EventObject[]): void {
   const { logic, _snapshot: first } = actor;
@@ -284,8 +284,9 @@ function startAndStop(actor: ActorInternals, events: readonly EventObject[]): vo
   const _relay = (_: unknown, to: unknown, { type }: EventObject): void => {
     if (to === actor || mayHandle(internals(to).logic, type)) effects.overtaken(type);
   };
+  let input: EventObject | undefined;
   const get = (real: object, key: string): unknown =>
-    key === '_relay' ? _relay : Reflect.get(real, key);
+    key === '_relay' && input !== STOP_SIGNAL ? _relay : Reflect.get(real, key);
   const scope = {
     ...(actor._actorScope as object),
     system: new Proxy(actor.system, { get }),
@@ -295,8 +296,8 @@ function startAndStop(actor: ActorInternals, events: readonly EventObject[]): vo
   try {
     logic.start?.(first, scope);
     let snapshot = first;
-    for (const event of [...events, STOP_SIGNAL])
-      snapshot = logic.transition(snapshot, event, scope) as Snapshot<unknown>;
+    for (input of [...events, STOP_SIGNAL])
+      snapshot = logic.transition(snapshot, input, scope) as Snapshot<unknown>;
   } finally {
     actor._snapshot = { ...first, status: 'stopped' } as Snapshot<unknown>;
   }

@@ -24,11 +24,12 @@ const isShorter = (text: string, other: string): boolean =>
   text === ABSENT || (other !== ABSENT && text.length < other.length);
 
 /** When a machine ends, XState cancels only its newest timer with each ID, and may leave a system ID taken. */
-const leaks = ({ uses, actual, expected }: Evidence): boolean =>
+const leaks = ({ uses, actual, expected, hasOrphans }: Evidence): boolean =>
   (uses('timerId') &&
     uses('delayedSend') &&
     uses('machine', 'crash') &&
     isShorter(actual, expected)) ||
+  (uses('systemId') && hasOrphans === true && expected === 'error') ||
   count(expected, 'already exists') > count(actual, 'already exists');
 
 const isOrphansWork = ({ hasOrphans, fact, actual }: Evidence): boolean =>
