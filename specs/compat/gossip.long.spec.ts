@@ -9,7 +9,7 @@ import { needs } from '../support/needs.ts';
 import { minimalEnv } from '../support/run-folder.ts';
 import { scratch } from '../support/scratch.ts';
 import { eventually, nextOutput } from '../support/until.ts';
-import { checkOut, PREVIOUS_RELEASE, ROOT } from './releases.ts';
+import { sharedCheckOut, PREVIOUS_RELEASE, ROOT } from './releases.ts';
 
 const RELEASE_050 = '4318d715';
 
@@ -24,14 +24,11 @@ async function network(releases: Record<string, string>) {
   const peers = Object.keys(releases).filter((name) => name !== 'relay');
 
   const command = (name: string, ...args: string[]) => {
-    const root = roots.getOrInsertComputed(installed[name], (commit) =>
-      checkOut(commit, folder.file(commit)),
-    );
+    const root = roots.getOrInsertComputed(installed[name], (commit) => sharedCheckOut(commit));
     const program = [join(root, 'runtime/cli/main.ts'), '--home', folder.file(name), ...args];
-    const env = { ...minimalEnv(), NODE_COMPILE_CACHE: folder.file('cache') };
     return execa(process.execPath, program, {
       cwd: folder.path,
-      env,
+      env: minimalEnv(),
       extendEnv: false,
       reject: false,
     });

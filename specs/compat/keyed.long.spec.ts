@@ -3,14 +3,14 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { execa } from 'execa';
 import pg from 'pg';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { LIBRARY } from '../../runtime/library/storage/postgres/schema.postgres.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
 import { minimalEnv } from '../support/run-folder.ts';
 import { scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
-import { PREVIOUS_RELEASE, ROOT, checkOut } from './releases.ts';
+import { PREVIOUS_RELEASE, ROOT, sharedCheckOut } from './releases.ts';
 
 const RELEASE_0_5_0 = '4318d715';
 const POOL = 'bank/account';
@@ -24,13 +24,11 @@ const PATIENT = { timeoutMs: 600_000 };
 const PACE_MS = 100;
 const GONE = 'the process has gone';
 
-let folder, previous, tooOld;
-beforeAll(() => void (folder = scratch()));
-afterAll(() => folder[Symbol.dispose]());
+let previous, tooOld;
 
 function checkOutOnce(): void {
-  previous ??= checkOut(PREVIOUS_RELEASE, folder.file('previous'));
-  tooOld ??= checkOut(RELEASE_0_5_0, folder.file('too-old'));
+  previous ??= sharedCheckOut(PREVIOUS_RELEASE);
+  tooOld ??= sharedCheckOut(RELEASE_0_5_0);
 }
 
 /** Runs `keyed-bank.mjs`. Rejects with the code of the error with which its tree refuses to start. */

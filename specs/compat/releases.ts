@@ -1,6 +1,7 @@
 /** The frozen releases: where their files are, and how to get their sources. */
 import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { put } from '../support/scratch.ts';
 import previous from './documented/release.json' with { type: 'json' };
@@ -37,6 +38,24 @@ export function checkOut(release: string, folder: string, paths = SOURCES): stri
   execFileSync('tar', ['-x', '-C', folder], { input });
   fs.symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
   return folder;
+}
+
+/**
+ * Returns a checkout that all specs of a run share, and must not change. Node caches the compiled sources by
+ * their paths, so only the first of a release's programs takes seconds to start.
+ */
+export function sharedCheckOut(release: string): string {
+  const shared = join(tmpdir(), `release-${release}`);
+  if (fs.existsSync(shared)) return shared;
+
+  const own = checkOut(release, `${shared}-${process.pid}`);
+  try {
+    fs.renameSync(own, shared);
+  } catch (error) {
+    // Another spec was faster.
+    if (error.code !== 'ENOTEMPTY') throw error;
+  }
+  return shared;
 }
 
 /** Makes `folder` a project that depends on the checkout. */

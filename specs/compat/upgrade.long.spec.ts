@@ -18,9 +18,10 @@ import { instancesOn, serversOn } from '../support/mesh/servers.ts';
 import { steadyLoad } from '../support/mesh/steady-load.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
+import { NIGHTLY } from '../support/repetitions.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
-import { PREVIOUS_RELEASE, ROOT, checkOut } from './releases.ts';
+import { PREVIOUS_RELEASE, ROOT, sharedCheckOut } from './releases.ts';
 
 /** Each request sends one event to an account, which passes it on to the ledger. */
 const APP = `
@@ -86,7 +87,7 @@ it(
     const folder = stack.use(scratch());
     chmodSync(folder.path, 0o711);
     const { url: database } = stack.use(await startPostgres());
-    const earlier = checkOut(PREVIOUS_RELEASE, folder.file('earlier'));
+    const earlier = sharedCheckOut(PREVIOUS_RELEASE);
     const env = { MESH_HOME: folder.file('home'), MESH_APPS_DIR: folder.file('apps') };
     const plain = (checkout, ...args) =>
       execa(process.execPath, [join(checkout, 'runtime/cli/main.ts'), ...args], {
@@ -205,13 +206,14 @@ const answersOf = (server, app: string) =>
 const NEEDS_SERVERS = needs('an earlier release', 'root', 'ip', 'etcd', 'curl');
 const TICK = '[apps.tick]\nsource = "./tick"\nschedule = "* * * * *"\n';
 
+// scenarios/versions.spec.ts also upgrades servers one at a time, and deep/commands/ mixes both releases.
 it(
   'upgrades three servers one at a time without losing a request, a command or a setting',
-  NEEDS_SERVERS,
+  { ...NEEDS_SERVERS, ...NIGHTLY },
   async () => {
     await using lab = openLab(3);
     const servers = lab.machines;
-    const earlier = checkOut(PREVIOUS_RELEASE, join(lab.folder, 'earlier'));
+    const earlier = sharedCheckOut(PREVIOUS_RELEASE);
     const shop = (version: number) => writeShop(join(lab.folder, `shop-${version}`), version);
     const project = (text: string) => writeProject(join(lab.folder, 'project'), text, TICK);
     const json = (server, ...args) => JSON.parse(server.mesh(...args, '--json'));
@@ -318,8 +320,8 @@ it(
     const [alpha, beta, gamma] = lab.machines;
     const joinArgs = () => alpha.mesh('invite').trim().split(' ').slice(1);
     const control = connectControl(alpha.home);
-    alpha.use(checkOut(PREVIOUS_RELEASE, join(lab.folder, 'previous')));
-    beta.use(checkOut(TOO_OLD, join(lab.folder, 'too-old')));
+    alpha.use(sharedCheckOut(PREVIOUS_RELEASE));
+    beta.use(sharedCheckOut(TOO_OLD));
     await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
     await beta.up(...joinArgs(), '--name', 'beta');
     await alpha.start('run', 'wiki', writeShop(join(lab.folder, 'public'), 1), '--min', '2');
@@ -372,7 +374,7 @@ it(
   async () => {
     await using lab = openLab(2);
     const [alpha, beta] = lab.machines;
-    const tooOld = checkOut(TOO_OLD, join(lab.folder, 'too-old'));
+    const tooOld = sharedCheckOut(TOO_OLD);
     for (const server of lab.machines) server.use(tooOld);
     await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
     await beta.up(...alpha.mesh('invite').trim().split(' ').slice(1), '--name', 'beta');

@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { checkExample, checkSeeds } from '../simulation/commands/command.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { partsOf } from '../support/seed-ranges.ts';
 
 const PINNED = [
@@ -64,9 +65,11 @@ const PINNED = [
 
 /** Starting a process costs as much as three histories. */
 const PINS_PER_TEST = 18;
+/** Each commit checks the newest pins, and the nightly proof checks all. */
+const FIRST_PIN = repetitions(PINNED.length - PINS_PER_TEST, 0);
 
 describe('overlapping commands', needs('git'), () => {
-  it.each(partsOf(0, PINNED.length, PINS_PER_TEST))(
+  it.each(partsOf(FIRST_PIN, PINNED.length - FIRST_PIN, PINS_PER_TEST))(
     'keep $seeds pinned histories from row $firstSeed',
     async ({ firstSeed: row, seeds }) => {
       const list = PINNED.slice(row, row + seeds).map(([seed]) => seed);

@@ -10,7 +10,7 @@ import { runningPeer } from '../../runtime/gossip/peer/control-socket.ts';
 import { HomeMigration } from '../../runtime/mesh/migration/home-migration.ts';
 import { EtcdClient } from '../../runtime/system/etcd/etcd-client.ts';
 import { EtcdControlPlane } from '../../runtime/workload/fabric/control-plane.etcd.ts';
-import { PREVIOUS_RELEASE, ROOT, checkOut } from '../compat/releases.ts';
+import { PREVIOUS_RELEASE, ROOT, sharedCheckOut } from '../compat/releases.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { minimalEnv } from '../support/run-folder.ts';
 import { startEtcd } from '../support/etcd.ts';
@@ -101,7 +101,7 @@ it(
           ...more,
         });
     const [first, previous] = ['0f76b489', PREVIOUS_RELEASE].map((release) =>
-      commandOf(checkOut(release, dir.file(release))),
+      commandOf(sharedCheckOut(release)),
     );
     const today = commandOf(ROOT);
     const port = String(await freePort());

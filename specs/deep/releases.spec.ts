@@ -5,7 +5,7 @@ import { LOCAL_MODES } from '../simulation/releases/deployment.ts';
 import { FIRST_WIDE_SEED, planOf, programOf } from '../simulation/releases/grammar/plan.ts';
 import { usePostgres } from '../simulation/xstate/postgres-storage.ts';
 import { needs } from '../support/needs.ts';
-import { repetitions } from '../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 import { seedsFrom } from '../support/seed-ranges.ts';
 
 /** The quick specs use lower seeds. */
@@ -20,7 +20,7 @@ describe('a generated release', () => {
     expect(await failuresOf(seed, LOCAL_MODES)).toEqual([]);
   });
 
-  it('is rarely refused if it is harmless', async () => {
+  it('is rarely refused if it is harmless', NIGHTLY, async () => {
     const alarms = [];
     for (let seed = FIRST_WIDE_SEED, harmless = 0; harmless < 100; seed++) {
       const plan = { ...planOf(seed), rollsBack: false };

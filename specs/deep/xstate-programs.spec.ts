@@ -29,7 +29,7 @@ async function expectKnownCauses(seed: number, modes: readonly ModeName[]): Prom
 
 describe('a generated program', () => {
   it.each([
-    ...seedsFrom(FIRST_SEED, repetitions(USUAL_SEEDS.length, 150)),
+    ...seedsFrom(FIRST_SEED, repetitions(12, 150)),
     ...seedsFrom(FIRST_WIDE_SEED, repetitions(6, 1_850)),
   ])('differs from XState only by a known cause: seed %i', (seed) =>
     expectKnownCauses(seed, LOCAL_MODES),
@@ -51,7 +51,7 @@ describe('a generated program', () => {
 });
 
 describe('the test tools', () => {
-  it.each(seedsFrom(FIRST_SEED, repetitions(4, 200)))('agree with createActor: seed %i', (seed) => {
+  it.each(seedsFrom(FIRST_SEED, repetitions(2, 200)))('agree with createActor: seed %i', (seed) => {
     expect(violationsText(checkTools(seed))).toEqual([]);
   });
 });

@@ -6,7 +6,7 @@ import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
 import { connectMesh } from '../../runtime/index.ts';
 import { VERSION } from '../../runtime/system/version.ts';
-import { PREVIOUS_RELEASE, checkOut } from '../compat/releases.ts';
+import { PREVIOUS_RELEASE, sharedCheckOut } from '../compat/releases.ts';
 import { MESH_MAIN } from '../support/mesh/command.ts';
 import { needs } from '../support/needs.ts';
 import { minimalEnv } from '../support/run-folder.ts';
@@ -29,7 +29,7 @@ function worldWith(release: string) {
   const folder = stack.use(scratch());
   chmodSync(folder.path, 0o711);
   const home = folder.file('home');
-  const older = join(checkOut(release, folder.file('release')), 'runtime/cli/main.ts');
+  const older = join(sharedCheckOut(release), 'runtime/cli/main.ts');
   put(folder.path, {
     'site/index.html': 'Hello',
     'site/mesh.json': '{ "health": { "stableMs": 0 } }',

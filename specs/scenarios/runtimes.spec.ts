@@ -13,6 +13,7 @@ import { launchBrowser, openPage } from '../support/browser.ts';
 import { ROOT, needsRegistry } from '../support/built-package.ts';
 import { runDocument } from '../support/docs/run-document.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { minimalEnv } from '../support/run-folder.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { builtDist } from '../support/types/compile.ts';
@@ -128,7 +129,7 @@ describe('mycelium-actors', registry, () => {
   beforeAll(install);
 
   it.each([
-    ['the pinned Node', () => [process.execPath], ['reject', 'throw']],
+    ...repetitions([], [['the pinned Node', () => [process.execPath], ['reject', 'throw']]]),
     ['the oldest Node', () => [nodeOf(26)], ['reject', 'throw']],
     ['Deno', () => ['deno', 'run', '--allow-all'], ['reject']],
   ])('restarts each kind of actor on %s, and resumes in a second run', async (name, how, late) => {

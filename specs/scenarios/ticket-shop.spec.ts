@@ -11,7 +11,7 @@ import { seeded } from '../support/seeded.ts';
 import { eventually } from '../support/until.ts';
 
 const ORDERS = 200;
-const KILLS = Number(process.env['MESH_KILL_ROUNDS'] ?? repetitions(100, 1_000));
+const KILLS = Number(process.env['MESH_KILL_ROUNDS'] ?? repetitions(40, 1_000));
 
 function started(program, env) {
   const child = spawn(process.execPath, [program], {

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import type { Deployment } from '../../machines/workload/plan.ts';
-import { PREVIOUS_RELEASE, ROOT, checkOut } from '../compat/releases.ts';
+import { PREVIOUS_RELEASE, ROOT, sharedCheckOut } from '../compat/releases.ts';
 import { openLab, type LabServer } from '../support/mesh/lab.ts';
 import { instancesOn, statesOn } from '../support/mesh/servers.ts';
 import { needs } from '../support/needs.ts';
@@ -24,7 +24,7 @@ const need = needs('root', 'ip', 'etcd', 'curl', 'an earlier release');
 it('deploys across servers of two versions, and upgrades them one at a time', need, async () => {
   await using lab = openLab(2);
   const [alpha, beta] = lab.machines as [LabServer, LabServer];
-  const before = checkOut(PREVIOUS_RELEASE, join(lab.folder, 'before'));
+  const before = sharedCheckOut(PREVIOUS_RELEASE);
   for (const server of lab.machines) server.use(before);
   await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
   const [, ...command] = alpha.mesh('invite').trim().split(' ');

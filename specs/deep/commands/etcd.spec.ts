@@ -6,9 +6,9 @@ import { expectNoBrokenRule, range } from './ranges.ts';
 
 it.each([
   ...range('etcd', 1_001, repetitions(4, 300)),
-  ...range('servers', 2_001, repetitions(3, 200)),
+  ...range('servers', 2_001, repetitions(2, 200)),
   ...range('partition', 300_000, repetitions(1, 40)),
-  ...range('mixed', 3_001, repetitions(3, 200)),
+  ...range('mixed', 3_001, repetitions(2, 200)),
 ])(
   'overlapping commands break no rule in $mode: $seeds seeds from $firstSeed',
   needs('git', 'an earlier release'),

@@ -21,13 +21,13 @@ function checkRange(mode: string, first: number, count: number): void {
 }
 
 describe('members break no rule', () => {
-  checkRange('current', 800_000, repetitions(10, 2_000));
+  checkRange('current', 800_000, repetitions(4, 2_000));
 });
 
 describe('members break no rule in everyday situations', () => {
-  checkRange('current', 1_000_000, repetitions(4, 12));
+  checkRange('current', 1_000_000, repetitions(2, 12));
 });
 
 describe('a group with members on 0.6.0 breaks no rule', needs('an earlier release'), () => {
-  checkRange('mixed', 61, repetitions(4, 12));
+  checkRange('mixed', 61, repetitions(2, 12));
 });

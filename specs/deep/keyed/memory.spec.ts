@@ -1,9 +1,15 @@
 import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
+import { repetitions } from '../../support/repetitions.ts';
 import { scratch } from '../../support/scratch.ts';
 
 const HOARD = new URL('../../support/keyed/hoard.ts', import.meta.url).pathname;
 const HEAP_MB = 64;
+const MORE_TIMERS = [
+  ['fires timers right after a restart', 'restart', 1000],
+  ['fires timers that make the states large', 'growingTimers', 400],
+  ['fires timers that keep their actors busy', 'busy', 300],
+];
 
 describe('a process whose keyed actors together exceed its heap', () => {
   it.each([
@@ -13,9 +19,7 @@ describe('a process whose keyed actors together exceed its heap', () => {
     ['starts actors with a large initial context', 'initial', 400],
     ['fills actors that are already awake', 'growth', 400],
     ['fires timers that are due together', 'timers', 1000],
-    ['fires them right after a restart', 'restart', 1000],
-    ['fires timers that make the states large', 'growingTimers', 400],
-    ['fires timers that keep their actors busy', 'busy', 300],
+    ...repetitions([], MORE_TIMERS),
     ['has several trees and supervisors', 'trees', 40],
     ['reads all actors at once', 'reads', 200],
     ['sends more large events than it can hold', 'largeEvents', 200],

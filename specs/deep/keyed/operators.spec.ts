@@ -23,7 +23,7 @@ async function runSeeds({ firstSeed = FIRST_SEED, seeds }, database) {
   return [...situations].sort();
 }
 
-it.each(partsOf(FIRST_SEED, repetitions(25, 2_000), SEEDS_PER_TEST))(
+it.each(partsOf(FIRST_SEED, repetitions(12, 2_000), SEEDS_PER_TEST))(
   'generated histories break no rule in SQLite: $seeds seeds from $firstSeed',
   (part) => runSeeds(part, 'sqlite'),
 );
@@ -60,7 +60,7 @@ describe('in PostgreSQL', needs('postgres'), () => {
     return () => server[Symbol.asyncDispose]();
   });
 
-  it.each(partsOf(FIRST_SEED, repetitions(5, 200), SEEDS_PER_TEST))(
+  it.each(partsOf(FIRST_SEED, repetitions(3, 200), SEEDS_PER_TEST))(
     'generated histories break no rule: $seeds seeds from $firstSeed',
     (part) => runSeeds(part, 'postgres'),
   );

@@ -324,29 +324,34 @@ describe('an image', NEEDS_IMAGES, () => {
     );
   });
 
-  it('imports a folder into one volume, and is backed up by its backup command', async () => {
-    const save = `open F, ">$ENV{MESH_BACKUP_DIR}$_/dump" and print F $$ > 1 for '/data', grep -e '/data/both', '/up'`;
-    await deploy('wiki', await build({ config: VOLUME }), {
-      volumes: ['/up'],
-      manifest: { backup: ['perl', '-e', save] },
-    });
-    await inside('wiki', 'spit("/data/both", "kept"), chown 70, 71, "/data/both"');
-    put(world.file('docker/_data'), { 'a "ü"': 'moved' });
-    execFileSync('chown', ['-R', '999:998', world.file('docker/_data')]);
-    expect((await world.run('data', 'import', 'wiki', 'docker')).stderr).toContain('--volume');
-    await ok('data', 'import', 'wiki', 'docker', '--volume', '/up');
-    const list =
-      'map { my $at = $_; opendir D, $at; $at, map "$at/$_", grep /\\w/, readdir D } qw(/data /up)';
-    const owners = () =>
-      inside('wiki', `map { join(":", (stat)[4, 5]), -f $_ ? slurp($_) : () } ${list}`);
-    expect(await owners()).toBe('0:0 70:71 kept 999:998 999:998 moved');
-    await ok('data', 'export', 'wiki', '-o', 'wiki.tar.gz');
-    await inside('wiki', 'unlink "/data/both"');
-    expect((await world.run('data', 'export', 'wiki')).stderr).toContain('for the volume /up');
-    await ok('data', 'import', 'wiki', 'wiki.tar.gz');
-    expect(await owners()).toBe('0:0 0:0 1 999:998 0:0 1');
-    await ok('rm', 'wiki', '--data');
-  });
+  // The spec above also imports a volume, and backup.spec.ts also uses a backup command.
+  it(
+    'imports a folder into one volume, and is backed up by its backup command',
+    NIGHTLY,
+    async () => {
+      const save = `open F, ">$ENV{MESH_BACKUP_DIR}$_/dump" and print F $$ > 1 for '/data', grep -e '/data/both', '/up'`;
+      await deploy('wiki', await build({ config: VOLUME }), {
+        volumes: ['/up'],
+        manifest: { backup: ['perl', '-e', save] },
+      });
+      await inside('wiki', 'spit("/data/both", "kept"), chown 70, 71, "/data/both"');
+      put(world.file('docker/_data'), { 'a "ü"': 'moved' });
+      execFileSync('chown', ['-R', '999:998', world.file('docker/_data')]);
+      expect((await world.run('data', 'import', 'wiki', 'docker')).stderr).toContain('--volume');
+      await ok('data', 'import', 'wiki', 'docker', '--volume', '/up');
+      const list =
+        'map { my $at = $_; opendir D, $at; $at, map "$at/$_", grep /\\w/, readdir D } qw(/data /up)';
+      const owners = () =>
+        inside('wiki', `map { join(":", (stat)[4, 5]), -f $_ ? slurp($_) : () } ${list}`);
+      expect(await owners()).toBe('0:0 70:71 kept 999:998 999:998 moved');
+      await ok('data', 'export', 'wiki', '-o', 'wiki.tar.gz');
+      await inside('wiki', 'unlink "/data/both"');
+      expect((await world.run('data', 'export', 'wiki')).stderr).toContain('for the volume /up');
+      await ok('data', 'import', 'wiki', 'wiki.tar.gz');
+      expect(await owners()).toBe('0:0 0:0 1 999:998 0:0 1');
+      await ok('rm', 'wiki', '--data');
+    },
+  );
 
   it('keeps the settings of a database when it is updated', needs('redis-server'), async () => {
     const redis = await keyValueImage(world.file('redis'));
@@ -754,7 +759,8 @@ describe('an image', NEEDS_IMAGES, () => {
     },
   );
 
-  it('is fetched on the laptop and sent with --host', needsSshd, async () => {
+  // Other specs also fetch an image, and remote-deploy.spec.ts also sends a package.
+  it('is fetched on the laptop and sent with --host', { ...needsSshd, ...NIGHTLY }, async () => {
     await using server = await startSshServer();
     await using registry = await startRegistry(world.file('open-registry'));
     fs.chmodSync(join(server.laptop, '../server'), 0o711);
