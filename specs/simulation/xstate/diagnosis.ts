@@ -32,6 +32,13 @@ const leaks = ({ uses, actual, expected, hasOrphans }: Evidence): boolean =>
   (uses('systemId') && hasOrphans === true && expected === 'error') ||
   count(expected, 'already exists') > count(actual, 'already exists');
 
+/** A transition to a history state can start an `after` twice, and XState then cancels only one. */
+const repeatsTimer = ({ uses, actual, expected }: Evidence): boolean =>
+  uses('history') &&
+  uses('after') &&
+  count(expected, '.after.') >= count(actual, '.after.') &&
+  actual.includes('.after.');
+
 const isOrphansWork = ({ hasOrphans, fact, actual }: Evidence): boolean =>
   hasOrphans === true && fact.startsWith('effects of main/') && actual === ABSENT;
 
@@ -60,6 +67,7 @@ const PATTERNS: Readonly<Record<string, Record<string, (evidence: Evidence) => b
         ? isShorter(found.actual, found.expected)
         : (hasMore(found, ' ends') && !hasMore(found, ' starts')) ||
           leaks(found) ||
+          repeatsTimer(found) ||
           isOrphansWork(found),
     'calls-are-managed': isManagedCall,
   },

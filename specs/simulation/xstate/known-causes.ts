@@ -9,7 +9,7 @@
 // prettier-ignore
 export const ACCEPTED_CAUSES: Readonly<Record<string, string>> = {
   // In every kind of actor.
-  'orphans-are-stopped': 'The tree stops the children and timers that XState leaves running after their machine has ended.',
+  'orphans-are-stopped': 'The tree stops the children and timers that XState leaves running after their state or machine has ended.',
   'calls-are-managed': 'A promise that is named in `calls` starts after the step, and reports each attempt to `onSnapshot`.',
 
   // In durable and keyed actors.

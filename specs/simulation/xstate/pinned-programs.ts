@@ -318,6 +318,55 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       on: { a: { actions: forwardTo('k') }, changed: { actions: seen('changed') } }`,
     script: A,
   },
+  'listener-of-finished-actor': {
+    mode: 'keyed',
+    main: `
+      initial: 'first',
+      states: {
+        first: {
+          always: {
+            target: 'last',
+            actions: assign({ ref: ({ spawn }) => {
+              const ref = spawn('promise', { ${INPUT} });
+              ref.subscribe(() => {});
+              return ref;
+            } }),
+          },
+        },
+        last: { type: 'final' },
+      }`,
+    script: A,
+  },
+  'snapshot-of-stopped-wrapper': {
+    mode: 'restored',
+    isWrapped: true,
+    child: 'on: {}',
+    main: `
+      initial: 'open',
+      states: {
+        open: {
+          invoke: { src: 'child', ${INPUT}, onSnapshot: { target: 'closed', actions: assign({ last: ({ event }) => event }) } },
+        },
+        closed: {},
+      }`,
+    script: A,
+  },
+  'cleanup-of-late-callback': {
+    mode: 'durable',
+    main: `
+      initial: 'open',
+      on: { tick: { actions: seen('tick') } },
+      states: {
+        open: {
+          invoke: { src: 'sentOnCleanup', input: ({ context }) => ({ me: 'worker ' + context.log.length }) },
+          on: {
+            a: { target: 'open', reenter: true },
+            echo: { guard: ({ context }) => context.log.length < 3, target: 'open', reenter: true },
+          },
+        },
+      }`,
+    script: A,
+  },
   'shared-object-is-copied': {
     mode: 'restored',
     main: `

@@ -46,8 +46,9 @@ export class PlainSubject implements Subject {
     this.program = evaluate(text, world, plainBindings(this));
   }
 
+  /** XState's `getPersistedSnapshot` follows a kept snapshot in a circle. */
   get isEndless(): boolean {
-    return this.#microsteps > MICROSTEPS_MAX;
+    return this.#microsteps > MICROSTEPS_MAX || /Maximum call stack/.test(this.failure ?? '');
   }
 
   /** Some transitions to a history state leave XState itself in two states of one region. */

@@ -44,7 +44,7 @@ export async function useEverything(journal) {
   await test.crash('top/plain');
   seen.testTree = test.describe().children[0].restarts;
   await test.stop();
-  seen.modelTest = testMachine(counter, { statesMax: 20 }).failures.length;
+  seen.modelTest = testMachine(counter, { serialize: () => 0 }).failures.length;
   return seen;
 }
 

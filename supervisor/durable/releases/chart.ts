@@ -1,7 +1,7 @@
 /** The parts of a machine's definition that a stored record refers to: states, waits and actor names. */
 import type { AnyStateMachine, StateValue } from 'xstate';
 import { activeNodesOf } from '../../xstate/internals.ts';
-import { isMachine } from '../../xstate/shape.ts';
+import { isMachine, runsMachine } from '../../xstate/shape.ts';
 
 export type StateNode = AnyStateMachine['root'];
 
@@ -169,12 +169,13 @@ export const actorNamesOf = (machine: AnyStateMachine): string[] => [
 ];
 
 /** The machine and every machine that it can invoke or spawn, at any depth, each once. */
-export function familyOf(machine: AnyStateMachine): AnyStateMachine[] {
+export function familyOf(machine: AnyStateMachine, withWrapped = false): AnyStateMachine[] {
   const family = new Set([machine]);
   for (const member of family)
     for (const name of actorNamesOf(member)) {
       const logic = logicOf(member, name);
       if (isMachine(logic)) family.add(logic);
+      else if (withWrapped && runsMachine(logic)) family.add(logic.root.machine);
     }
   return [...family];
 }
