@@ -121,7 +121,9 @@ export class OutsideSteps {
   /** Called when the state has been serialized. */
   sealed(): void {
     if (this.#steps.length === 0) return;
-    this.#steps.length = this.#values = 0;
+    // Setting the length is slower, and would free the array's room.
+    while (this.#steps.pop());
+    this.#values = 0;
     if (this.#whenFinal.length > 0) for (const task of this.#whenFinal.splice(0)) task();
   }
 

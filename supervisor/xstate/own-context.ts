@@ -75,15 +75,19 @@ export class Copier {
   copyContext(snapshot: { readonly context?: unknown }, old: unknown): unknown {
     const { context } = snapshot;
     const isAssigned = old !== undefined && hasActiveNodes(snapshot);
-    return this.#unlessItThrows(
-      () => (isAssigned ? this.#copyFields(context as Fields, old) : this.copy(context, old)),
-      context,
-    );
+    try {
+      return isAssigned ? this.#copyFields(context as Fields, old) : this.copy(context, old);
+    } catch {
+      // A getter or a proxy that throws cannot be stored either, which then fails the step.
+      this.isDoubtful = true;
+      return context;
+    }
   }
 
   #copyFields(context: Fields, old: unknown): Fields {
     let copy: Fields | undefined;
-    for (const key in context) {
+    // With `for...in`, V8 expects both objects to have one shape, and discards this code each time they do not.
+    for (const key of Object.keys(context)) {
       const field = context[key];
       const before = (old as Fields | undefined)?.[key];
       const own = field === before ? field : this.copy(field, before);
@@ -103,16 +107,10 @@ export class Copier {
   /** Replaces what has been added to a container in place. `old` is what it held before. */
   copyNewItems(container: Container, old: Container): void {
     this.hasBulk = true;
-    this.#unlessItThrows(() => this.#copyItems(container, old), undefined);
-  }
-
-  /** A getter or a proxy that throws cannot be stored either, which then fails the step. */
-  #unlessItThrows<Result>(copy: () => Result, original: Result): Result {
     try {
-      return copy();
+      this.#copyItems(container, old);
     } catch {
       this.isDoubtful = true;
-      return original;
     }
   }
 
