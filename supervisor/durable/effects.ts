@@ -3,6 +3,7 @@
  * An effect still sees the end of its own step. If another event overtakes one that it sends, the tree warns.
  */
 import type { EventObject, Snapshot } from 'xstate';
+import { runningPromiseIn } from '../calls/grace.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { isResumeCommand } from '../delivery/commands.ts';
 import { invariants } from '../invariants.ts';
@@ -153,9 +154,11 @@ export class Effects {
     }
   }
 
+  /** A restart would restore the same state, so it is not worth aborting a promise. */
   fail(cell: Cell, error: unknown): void {
     const { host } = this.#actor.persistence;
-    if (cell.exit) host.reportStrayError(cell.path, error);
+    const isSpared = !cell.parent && !cell.exit && (runningPromiseIn(cell) ?? cell) !== cell;
+    if (cell.exit || isSpared) host.reportStrayError(cell.path, error);
     else host.fail(cell, error);
   }
 

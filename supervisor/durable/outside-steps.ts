@@ -16,6 +16,7 @@ import { internals, isMachine, isOwn } from '../xstate/shape.ts';
 import type { AwaitedEvent } from './acknowledgements.ts';
 import type { StepMarks } from './commit.ts';
 import type { DurableActor } from './durable-actor.ts';
+import { Shadow, reverse } from './shadow.ts';
 
 /** The undo keeps the data of each step in memory, so a backlog ends after this many values. */
 const VALUES_MAX = 2_000_000;
@@ -23,6 +24,8 @@ const VALUES_MAX = 2_000_000;
 export interface OutsideStep {
   readonly cell: Cell;
   readonly input: Delivery;
+  /** A step may change its event in place, and a repeated step must get it as it was. */
+  readonly sent: Shadow;
   readonly marks: StepMarks;
   readonly undoLog: (() => void)[];
   /** Set unless nobody waits for the event, or it was refused before the machine got it. */
@@ -53,9 +56,12 @@ export class OutsideSteps {
     if (input === undefined || !this.#isOutside(cell.top, input)) this.finalize();
     else {
       const marks = this.#actor.commit.stepMarks;
+      const sent = new Shadow(false);
+      sent.add(input.event);
       this.open = {
         cell,
         input,
+        sent,
         marks,
         undoLog: [],
         awaited: undefined,
@@ -152,7 +158,10 @@ export class OutsideSteps {
   #undo(count: number): OutsideStep[] {
     const { commit, life } = this.#actor;
     const steps = this.#steps.splice(-count);
-    for (const { undoLog } of steps.toReversed()) for (const undo of undoLog.toReversed()) undo();
+    for (const { undoLog, sent } of steps.toReversed()) {
+      for (const undo of undoLog.toReversed()) undo();
+      sent.changes()?.forEach(reverse);
+    }
     commit.truncateSteps((steps[0] as OutsideStep).marks);
     life.failedChildren.length = 0;
     return steps;

@@ -11,8 +11,6 @@ export type Container = unknown[] | Fields | Map<unknown, unknown> | Set<unknown
 export const DEPTH_MAX = 200;
 /** Longer arrays are not searched for named properties, which would take a string per index. */
 const SEARCHED_LENGTH_MAX = 16;
-/** An event or an input is searched this deep for the objects of a context, which also ends a cycle. */
-const SEARCHED_DEPTH_MAX = 3;
 const SHORT_CHARS = 200;
 /** A longer text may make its record too large. */
 const LONG_CHARS = 100_000;
@@ -47,6 +45,8 @@ export class Copier {
   hasBulk = false;
   readonly #own: { has(container: object): boolean } | undefined;
   #copies: Map<object, Container> | undefined = undefined;
+  /** The containers whose items are being copied. */
+  #ancestors: object[] | undefined = undefined;
 
   /** `own` has the containers that need no copy. */
   constructor(own?: { has(container: object): boolean }) {
@@ -63,11 +63,14 @@ export class Copier {
     }
     this.hasBulk = true;
     const known = this.#copies?.get(value) ?? (this.#own?.has(value) && value);
+    if (known && this.#ancestors?.includes(value)) this.isDoubtful = true;
     if (known) return known;
 
     const copy = this.#exactCopyOf(value);
     (this.#copies ??= new Map()).set(value, copy).set(copy, copy);
+    (this.#ancestors ??= []).push(value);
     this.#copyItems(copy, old, depth + 1);
+    this.#ancestors.pop();
     return Object.isFrozen(value) ? Object.freeze(copy) : copy;
   }
 
@@ -115,28 +118,29 @@ export class Copier {
   }
 
   /** Returns the value with the existing copies in place of their originals. It copies only what holds one. */
-  withCopies(value: unknown, depth = 0): unknown {
-    if (!this.#copies || !isContainer(value) || depth > SEARCHED_DEPTH_MAX) return value;
-    const known = this.#copies.get(value) ?? (this.#own?.has(value) && value);
+  withCopies(value: unknown, depth = 0, seen?: Map<object, unknown>): unknown {
+    if (!this.#copies || !isContainer(value) || depth > DEPTH_MAX) return value;
+    const known = this.#copies.get(value) ?? seen?.get(value) ?? (this.#own?.has(value) && value);
     if (known) return known;
 
-    let result = value as Fields;
-    for (const [key, { value: field }] of Object.entries(
-      Object.getOwnPropertyDescriptors(result),
-    )) {
-      const copy = this.withCopies(field, depth + 1);
-      if (Object.is(copy, field)) continue;
-      if (result === value) result = shallowCopyOf(value) as Fields;
-      result[key] = copy;
-    }
-    return result;
+    const results = (seen ?? new Map<object, unknown>()).set(value, value);
+    let isChanged = false;
+    const replaced = <Item>(item: Item): Item => {
+      const copy = this.withCopies(item, depth + 1, results) as Item;
+      isChanged ||= !Object.is(copy, item);
+      return copy;
+    };
+    const result = mapped(value, replaced);
+    if (isChanged) results.set(value, result);
+    return results.get(value);
   }
 
   #copyItems(container: Container, old: unknown, depth = 0): void {
     if (Array.isArray(container)) {
       const items: unknown[] = Array.isArray(old) ? old : [];
       for (let at = 0; at < container.length; at++)
-        if (container[at] !== items[at]) this.#copyField(container, at, items[at], depth);
+        if (container[at] === undefined) this.isDoubtful ||= !(at in container);
+        else if (container[at] !== items[at]) this.#copyField(container, at, items[at], depth);
     } else if (container instanceof Map) {
       const entries = [...container];
       container.clear();
@@ -157,6 +161,19 @@ export class Copier {
     // `Reflect` tolerates a getter and a frozen container.
     if (!Object.is(copy, field)) Reflect.set(container, key, copy);
   }
+}
+
+/** Returns a container with the replaced items. It calls no getter. */
+function mapped(container: Container, replace: <Item>(item: Item) => Item): Container {
+  if (Array.isArray(container)) return container.map(replace);
+  if (container instanceof Set) return new Set(container.values().map(replace));
+  if (container instanceof Map)
+    return new Map(container.entries().map(([key, item]) => [replace(key), replace(item)]));
+
+  const fields = Object.getOwnPropertyDescriptors(container as Fields);
+  for (const field of Object.values(fields))
+    if ('value' in field) field.value = replace(field.value);
+  return Object.create(Object.getPrototypeOf(container) as object | null, fields) as Fields;
 }
 
 /** Immer freezes a map or a set by replacing its methods, which is no data. */

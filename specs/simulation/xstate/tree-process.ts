@@ -68,9 +68,9 @@ export class TreeProcess {
 
   #onReport({ type, reason, cause }): void {
     const isAdvice = cause?.code === 'MESH_ERR_CLUSTER_RECORD_LARGE';
-    // An action of the last step has no actor left that it could crash.
-    const isRefusal = cause?.code === 'MESH_ERR_JOURNAL_CONTEXT_CHANGED';
-    if ((FAILURE_REPORTS.has(type) || isRefusal) && !isAdvice && !this.isMuted)
+    // An action's error crashes no actor that has finished, or whose promise is running.
+    const isFromAction = /without `assign`|action failed/.test(cause?.message ?? '');
+    if ((FAILURE_REPORTS.has(type) || isFromAction) && !isAdvice && !this.isMuted)
       this.#listener.onFailure(reason?.cause ?? cause ?? new Error(type));
   }
 }

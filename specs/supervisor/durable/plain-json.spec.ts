@@ -27,7 +27,11 @@ const CASES: readonly (readonly [string, () => unknown, string])[] = [
   ['NaN', () => Number.NaN, 'snapshot.context.value'],
   ['an instance of a class', () => [{ price: new Money() }], 'snapshot.context.value[0].price'],
   ['bytes', () => new Uint8Array(2), 'snapshot.context.value'],
-  ['undefined in an array', () => [undefined], 'snapshot.context.value[0]'],
+  [
+    'an empty slot in an array',
+    () => Object.assign([], { length: 1 }),
+    'snapshot.context.value[0]',
+  ],
   ['a cycle', cyclic, 'context'],
 ];
 

@@ -5,7 +5,10 @@ const START = '<!-- Generated: vitest run specs/docs.spec.ts --update -->';
 
 /** The failure, and what becomes of the work that failed. */
 const ROWS: Record<FailureSource, readonly [string, string]> = {
-  action: ['A custom action throws.', 'The step stays committed.'],
+  action: [
+    'A custom action throws.',
+    'The step stays committed. While a promise runs, the error is only reported.',
+  ],
   kept: [
     "`onDone`, or an event between the actor's machines, throws.",
     'The result or event is kept, so the call is not repeated.',
