@@ -13,9 +13,11 @@ const REACH_SEEDS = 2000;
 const NEEDS_SCHEMA_SEED = 129;
 /** They rename a field of an input, a delayed event and a spawned machine while these are in use. */
 const IN_FLIGHT_SEEDS = [1001, 1039, 1881];
+/** A finished durable actor gets a new field from its input. */
+const FINISHED_SEED = 61_678;
 
 describe('a generated release', () => {
-  it.each([1, 2, 3, ...IN_FLIGHT_SEEDS])('breaks no rule: seed %i', async (seed) => {
+  it.each([1, 2, 3, ...IN_FLIGHT_SEEDS, FINISHED_SEED])('breaks no rule: seed %i', async (seed) => {
     expect(await failuresOf(seed, LOCAL_MODES)).toEqual([]);
   });
 });

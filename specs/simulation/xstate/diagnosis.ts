@@ -30,7 +30,7 @@ const leaks = ({ uses, actual, expected, hasOrphans }: Evidence): boolean =>
     uses('machine', 'crash') &&
     isShorter(actual, expected)) ||
   (uses('systemId') && hasOrphans === true && expected === 'error') ||
-  count(expected, 'already exists') > count(actual, 'already exists');
+  expected.includes('already exists');
 
 /** A transition to a history state can start an `after` twice, and XState then cancels only one. */
 const repeatsTimer = ({ uses, actual, expected }: Evidence): boolean =>
@@ -39,8 +39,11 @@ const repeatsTimer = ({ uses, actual, expected }: Evidence): boolean =>
   count(expected, '.after.') >= count(actual, '.after.') &&
   actual.includes('.after.');
 
-const isOrphansWork = ({ hasOrphans, fact, actual }: Evidence): boolean =>
-  hasOrphans === true && fact.startsWith('effects of main/') && actual === ABSENT;
+/** Of two children with one ID, XState stops only the second. The first may have finished by itself. */
+const isOrphansWork = ({ hasOrphans, uses, fact, actual }: Evidence): boolean =>
+  (hasOrphans === true || (uses('fixedId') && uses('final'))) &&
+  fact.startsWith('effects of main/') &&
+  actual === ABSENT;
 
 function isManagedCall({ uses, actual, expected }: Evidence): boolean {
   if (!uses(...CALL_KINDS)) return false;

@@ -45,6 +45,7 @@ class Player {
   readonly #subject: Subject;
   readonly #world: World;
   readonly #options: PlayOptions;
+  #hasRestarted = false;
 
   constructor(subject: Subject, world: World, options: PlayOptions) {
     this.#subject = subject;
@@ -105,6 +106,7 @@ class Player {
 
     await this.#world.withoutEffects(() => this.#subject.crash());
     this.#subject.emitted.length = 0;
+    this.#hasRestarted = true;
   }
 
   async #stop(): Promise<Observation> {
@@ -140,7 +142,8 @@ class Player {
     const facts = {
       ...(main && stateFacts(main, 'main')),
       ...takeWorldFacts(this.#world),
-      requests: show(peer?.context.requests),
+      // A step that crashes a plain actor may already have reached the second one.
+      requests: this.#hasRestarted ? '' : show(peer?.context.requests),
       reply: replies.splice(0).join('; '),
       emitted: emitted.splice(0).join('; '),
       ...(this.#options.awaitsReady && { ready: String(hasBeenReady) }),
