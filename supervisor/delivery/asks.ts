@@ -5,6 +5,7 @@
  */
 import type { EventObject } from 'xstate';
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
+import type { Random } from '../../machines/kernel/random.ts';
 import { supervisorError } from '../errors.ts';
 import { describeIgnored } from '../xstate/ignored-event.ts';
 
@@ -85,6 +86,9 @@ export class Asks {
    * Differs between runs, so that an address saved by a durable actor cannot answer a new request.
    */
   readonly #run: string;
+  /** Tells runs apart whose clocks show the same time, as in a test. The first request draws it. */
+  #salt: string | undefined;
+  readonly #random: Pick<Random, 'hex'> | undefined;
   readonly #clock: Clock;
   readonly #addressFor: (path: string, address: string) => string;
   readonly #pending = new Map<string, PendingRequest>();
@@ -99,7 +103,9 @@ export class Asks {
     root: string,
     clock: Clock,
     addressFor = (_path: string, address: string) => address,
+    random?: Pick<Random, 'hex'>,
   ) {
+    this.#random = random;
     this.#addressFor = addressFor;
     this.#prefix = `${root}//`;
     this.#run = `${this.#prefix}${Math.floor(clock.now()).toString(36)}-`;
@@ -135,7 +141,8 @@ export class Asks {
         `${ASKS_PENDING_MAX} requests are already pending`,
       );
 
-    const replyTo = this.#addressFor(path, `${this.#run}${++this.#number}${suffix}`);
+    this.#salt ??= this.#random ? `${this.#random.hex(4)}-` : '';
+    const replyTo = this.#addressFor(path, `${this.#run}${this.#salt}${++this.#number}${suffix}`);
     const promise = Promise.withResolvers<EventObject>();
     const timer = this.#startTimer(replyTo, timeoutMs);
     this.#pending.set(replyTo, { path, type: event.type, promise, timer, isQueued: false });

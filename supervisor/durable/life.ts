@@ -1,4 +1,5 @@
 /** One incarnation of a durable actor, from its record to its exit. */
+import type { Snapshot } from 'xstate';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Cell, Timer } from '../delivery/cell.ts';
 import type { FailureSource } from './failure.ts';
@@ -39,6 +40,8 @@ export class Life {
   stored: string | null | undefined;
   /** The state in which this incarnation, or one that it continues, satisfied `ready`. */
   readyIn: DurableRecord['readyIn'];
+  /** The first snapshot, if the error of a child has replaced it during the start. */
+  passedSnapshot: Snapshot<unknown> | undefined = undefined;
   repeatedWork: RepeatedWork | undefined = undefined;
   /** The callbacks and observables that start after the next commit. Until then, other events wait. */
   startingCallbacks = 0;

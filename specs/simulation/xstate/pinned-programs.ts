@@ -367,6 +367,16 @@ export const PINNED_PROGRAMS: Readonly<Record<string, PinnedProgram>> = {
       }`,
     script: A,
   },
+  'reply-to-earlier-run': {
+    mode: 'restored',
+    main: `
+      on: {
+        a: { actions: [reply(() => ({ type: 'kept' })), assign({ postponed: ({ event }) => [event] })] },
+        b: { actions: raise(({ context }) => ({ ...context.postponed[0], type: 'c' })) },
+        c: { actions: reply(() => ({ type: 'replied' })) },
+      }`,
+    script: "{ ask: { type: 'a' } }, { ask: { type: 'b' } }",
+  },
   'shared-object-is-copied': {
     mode: 'restored',
     main: `

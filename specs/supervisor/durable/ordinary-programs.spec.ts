@@ -63,7 +63,9 @@ describe.each(['durable', 'keyed'])('a %s actor', (kind) => {
 
   it('runs a promise once if its output is a list of undefined', async () => {
     let runs = 0;
-    const ping = fromPromise(async () => (runs++, Promise.all([undefined, undefined])));
+    const ping = fromPromise(
+      async () => (runs++, Promise.all([Promise.resolve(), Promise.resolve()])),
+    );
     const logic = machineOf({ invoke: { src: 'ping' }, on: { a: { actions: log() } } }, { ping });
     await using app = await started(kind, logic);
 
