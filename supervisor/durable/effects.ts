@@ -167,7 +167,9 @@ export class Effects {
     const snapshot = this.earlierSnapshotOf(cell) ?? snapshotOf(cell.actor);
     data.beforeAction(cell, action.type, (snapshot as { context?: unknown }).context);
     data.beforeAction(cell, action.type, (action.info as { context: unknown }).context);
-    perform(action);
+    let result: unknown;
+    perform({ ...action, exec: (info, params) => (result = action.exec?.(info, params)) });
+    if (result instanceof Promise) data.checkWhenSettled(result, cell, action.type);
   }
 
   /** Runs `code` when the running effect has returned. */

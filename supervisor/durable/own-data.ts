@@ -37,6 +37,8 @@ export class OwnData {
   #hidden: StepChanges[] = [];
   /** While effects run, the number of `#hidden` that they see. */
   #shown = 0;
+  /** Counts the changes in place that steps have made or undone. */
+  #stepChanges = 0;
   #actions: { readonly shadow: Shadow; readonly cell: Cell; types: Set<string> } | undefined =
     undefined;
 
@@ -133,10 +135,12 @@ export class OwnData {
     for (const { container, contents } of changes) copier.copyNewItems(container, contents);
 
     const entry = { step: this.step, changes };
+    this.#stepChanges++;
     if (this.#actor.commit.hasWaitingEffects) this.#hidden.push(entry);
     undoLog?.push(() => {
       if (this.#hidden.at(-1) === entry) this.#hidden.pop();
       this.#spare = undefined;
+      this.#stepChanges++;
       changes.forEach(reverse);
     });
   }
@@ -179,6 +183,19 @@ export class OwnData {
     }
     this.#actions.types.add(type);
     this.#actions.shadow.add(context);
+  }
+
+  /** Checks the rest of an `async` action, unless a step has meanwhile changed the same data itself. */
+  checkWhenSettled(action: Promise<unknown>, cell: Cell, type: string): void {
+    const shadow = this.#actions?.shadow;
+    const stepChanges = this.#stepChanges;
+    if (!shadow || this.hasHiddenChanges) return;
+    // A rejection stays unhandled.
+    void action.finally(() => {
+      if (stepChanges !== this.#stepChanges || !shadow.changes()) return;
+      const { effects, persistence } = this.#actor;
+      persistence.host.run(cell, () => effects.fail(cell, changedInPlace(cell.path, type)));
+    });
   }
 
   /** An action runs after the commit, so its change would be lost or stored by chance. */

@@ -95,6 +95,26 @@ describe.each(['durable', 'keyed'])('a %s actor', (kind) => {
     expect((await contextOf(app)).isSame).toBe(true);
   });
 
+  it.each([
+    ['fails an action that changes the context after an await', 'late', ['crash']],
+    ['does not blame a waiting action for what a step changes in place', 'wait push', []],
+  ])('%s', async (_, events, failures) => {
+    const gate = Promise.withResolvers();
+    const on = {
+      late: { actions: ({ context }) => gate.promise.then(() => context.log.push('late')) },
+      wait: { actions: () => gate.promise },
+      push: { actions: assign(({ context }) => (context.log.push('step'), {})) },
+    };
+    await using app = await started(kind, machineOf({ on }));
+
+    for (const type of events.split(' ')) await app.send(ACTOR, type);
+    gate.resolve();
+    await app.tree.advance(1000);
+    const types = app.tree.reports.map(({ type }) => type);
+    expect(types.filter((type) => /crash|error/.test(type))).toEqual(failures);
+    expect(await app.logAt(ACTOR)).not.toContain('late');
+  });
+
   it('lets its promise finish although an action throws', async () => {
     const bank = Promise.withResolvers();
     const signals = [];
