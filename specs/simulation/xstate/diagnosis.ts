@@ -24,13 +24,12 @@ const isShorter = (text: string, other: string): boolean =>
   text === ABSENT || (other !== ABSENT && text.length < other.length);
 
 /** When a machine ends, XState cancels only its newest timer with each ID, and may leave a system ID taken. */
-const leaks = ({ uses, actual, expected, hasOrphans }: Evidence): boolean =>
+const leaks = ({ uses, actual, expected }: Evidence): boolean =>
   (uses('timerId') &&
     uses('delayedSend') &&
     uses('machine', 'crash') &&
     isShorter(actual, expected)) ||
-  (uses('systemId') && hasOrphans === true && expected === 'error') ||
-  expected.includes('already exists');
+  (uses('systemId') && /\berror\b|already exists/.test(expected));
 
 /** A transition to a history state can start an `after` twice, and XState then cancels only one. */
 const repeatsTimer = ({ uses, actual, expected }: Evidence): boolean =>
