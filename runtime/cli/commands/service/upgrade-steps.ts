@@ -1,15 +1,11 @@
 /** Finds the apps for which the user must do something because of an upgrade. */
-import { existsSync, readFileSync, readlinkSync, statSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { existsSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { dockerMount, volumeAdvice } from '../../../../machines/workload/docker-syntax.ts';
-import {
-  drainsStreams,
-  type SporeManifest,
-} from '../../../../machines/workload/manifest.schema.ts';
+import { drainsStreams } from '../../../../machines/workload/manifest.schema.ts';
 import { SITE_PLACEHOLDER } from '../../../../machines/workload/placeholders.ts';
 import { manifestFor } from '../../../../machines/workload/related-apps.ts';
-import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
 import { homePaths } from '../../../system/home.ts';
 import { hiddenFromApps } from '../../../workload/data/app-permissions.ts';
 import type { AppStatus, MeshInfo } from '../../../workload/mesh-status.ts';
@@ -21,23 +17,18 @@ import {
   visiblePrograms,
 } from '../../../workload/process/visible-programs.ts';
 import { peekManifest } from '../../../workload/spore/stored-manifests.fs.ts';
-import { mergeSettings, readProjectFile } from '../../config.schema.ts';
+import { type Check, type Control, type Deployed, nextSettings } from './upgrade-checks/check.ts';
+import { DATA_CHECKS } from './upgrade-checks/data.ts';
+import { INGRESS_CHECKS } from './upgrade-checks/ingress.ts';
+import { PACKAGES_CHECKS } from './upgrade-checks/packages.ts';
+import { PORTS_CHECKS } from './upgrade-checks/ports.ts';
+import { PROJECTS_CHECKS } from './upgrade-checks/projects.ts';
 
 export interface UpgradeStep {
   readonly app: string;
   /** What changes for the app, and what to do about it. */
   readonly step: string;
 }
-
-type Control = Pick<MeshControl, 'apps' | 'history' | 'settings'>;
-
-interface Deployed extends AppStatus {
-  readonly control: Control;
-  readonly mesh: MeshInfo;
-  readonly manifest: SporeManifest;
-}
-
-type Check = (deployed: Deployed) => readonly string[] | Promise<readonly string[]>;
 
 const KEEP_ADVICE = 'In "keep", give only the path in the app\'s folder, and deploy it again.';
 
@@ -66,23 +57,6 @@ function isFrom020({ app, plan, mesh }: Deployed): boolean {
   type Marks = { apps: Record<string, { packages?: string[] }> };
   const { apps } = marksIn<Marks>(mesh, 'earlier-release.json');
   return apps?.[app]?.packages?.includes(plan.digest) ?? false;
-}
-
-/** The configuration of the next runtime, which inherits the running one's arguments and environment. */
-function nextSettings({ pid }: MeshInfo) {
-  const environment = Object.fromEntries(readEnvironment(pid) ?? []);
-  const [, flag] =
-    /\0--config[\0=]([^\0]+)/.exec(readFileSync(`/proc/${pid}/cmdline`, 'utf8')) ?? [];
-  const named = flag ?? environment['MESH_CONFIG'] ?? 'mesh.toml';
-  const file = resolve(readlinkSync(`/proc/${pid}/cwd`), named);
-  const project = existsSync(file) ? readProjectFile(file) : {};
-  return mergeSettings({
-    flags: {},
-    environment,
-    project,
-    projectFolder: dirname(file),
-    projectFile: file,
-  });
 }
 
 const isSandboxed = ({ mesh, manifest }: Deployed): boolean =>
@@ -172,6 +146,11 @@ const CHECKS_FROM_060: readonly Check[] = [
   overlappingRuns,
   openStreams,
   indexFallback,
+  ...DATA_CHECKS,
+  ...INGRESS_CHECKS,
+  ...PACKAGES_CHECKS,
+  ...PORTS_CHECKS,
+  ...PROJECTS_CHECKS,
 ];
 
 /** Call this before the handover. Never rejects, because the upgrade may be the repair. */
