@@ -7,10 +7,17 @@
  */
 'use strict';
 
-const { existsSync } = require('node:fs');
+const { existsSync, fstatSync } = require('node:fs');
 const Module = require('node:module');
 const { dirname, join, sep } = require('node:path');
 const { fileURLToPath, pathToFileURL } = require('node:url');
+
+// Node makes a pipe non-blocking. It would lose a burst before `process.exit()`, and fail a large write with EAGAIN.
+for (const [fd, name] of [
+  [1, 'stdout'],
+  [2, 'stderr'],
+])
+  if (fstatSync(fd).isFIFO()) process[name]._handle?.setBlocking(true);
 
 /** True if `folder` is the folder of all apps or one of its parents. */
 const isAbove = (folder) =>
