@@ -9,6 +9,7 @@
 
 const { existsSync, fstatSync } = require('node:fs');
 const Module = require('node:module');
+const net = require('node:net');
 const { dirname, join, sep } = require('node:path');
 const { fileURLToPath, pathToFileURL } = require('node:url');
 
@@ -18,6 +19,33 @@ for (const [fd, name] of [
   [2, 'stderr'],
 ])
   if (fstatSync(fd).isFIFO()) process[name]._handle?.setBlocking(true);
+
+/**
+ * The proxy is the only way in, so a server for all addresses listens on the loopback interface. Every form of
+ * `listen` ends in one of these two functions, also in a cluster. Passing a host to `listen` itself would make it
+ * asynchronous, and break programs that call `address()` right after it.
+ */
+function bindToLoopback(owner, name, flagsAt) {
+  const bind = owner[name];
+  owner[name] = function (...args) {
+    const [address, port, family] = args;
+    if ((family !== 4 && family !== 6) || !/^(?:::ffff:)?[0.:]*$/.test(address ?? ''))
+      return bind.apply(this, args);
+    const isIpv6Only = (args[flagsAt] & 1) === 1 && (family === 6 || !address);
+    return bind.call(
+      this,
+      isIpv6Only ? '::1' : '127.0.0.1',
+      port,
+      isIpv6Only ? 6 : 4,
+      ...args.slice(3),
+    );
+  };
+}
+
+if (process.env.MESH_FIXED_PORT === undefined) {
+  bindToLoopback(net.Server.prototype, '_listen2', 5);
+  bindToLoopback(net, '_createServerHandle', 4);
+}
 
 /** True if `folder` is the folder of all apps or one of its parents. */
 const isAbove = (folder) =>
