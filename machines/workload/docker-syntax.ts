@@ -1,6 +1,6 @@
 /**
  * Finds values in the syntax of Docker, Compose, Kamal or Dokku that would be valid here, but mean
- * something else. Only new packages are checked, so that deployed apps keep running.
+ * something else.
  */
 import type { z } from 'zod';
 import { shellWord } from '../kernel/shell-word.ts';
@@ -25,6 +25,28 @@ export function volumeAdvice(app: string, volume: string): string | undefined {
     `Give only the path in the container: ${option}, or volumes = [${JSON.stringify(target)}] in apps.toml. ` +
     `Then copy existing files into it: mesh data import ${app} ${shellWord(folder)} ${option}`
   );
+}
+
+const KEEP_ADVICE = 'In "keep", give only the path in the app\'s folder, and deploy it again.';
+
+interface Volumes {
+  readonly keep?: readonly string[];
+  readonly image?: { readonly volumes: readonly string[] };
+}
+
+/**
+ * Describes the volumes of a stored package that are in Docker's form. Each is taken for the name of one
+ * directory, so it keeps no data.
+ */
+export function lostVolumes(app: string, { image, keep = [] }: Volumes): string[] {
+  const paths = image?.volumes ?? keep;
+  return paths.flatMap((path) => {
+    const { target } = dockerMount(path) ?? {};
+    // The image may declare that volume itself.
+    if (target === undefined || paths.some((kept) => `${target}/`.startsWith(`${kept}/`)))
+      return [];
+    return `The data in ${target} is not kept, because its volume is written as ${path}. Copy the files out with \`mesh exec\` while ${app} still runs. ${image ? volumeAdvice(app, path) : KEEP_ADVICE}`;
+  });
 }
 
 interface Written {
