@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import { dockerMount, volumeAdvice } from '../../../../machines/workload/docker-syntax.ts';
+import { lostVolumes } from '../../../../machines/workload/docker-syntax.ts';
 import { drainsStreams } from '../../../../machines/workload/manifest.schema.ts';
 import { SITE_PLACEHOLDER } from '../../../../machines/workload/placeholders.ts';
 import { manifestFor } from '../../../../machines/workload/related-apps.ts';
@@ -17,7 +17,13 @@ import {
   visiblePrograms,
 } from '../../../workload/process/visible-programs.ts';
 import { peekManifest } from '../../../workload/spore/stored-manifests.fs.ts';
-import { type Check, type Control, type Deployed, nextSettings } from './upgrade-checks/check.ts';
+import {
+  type Check,
+  type Control,
+  type Deployed,
+  type Finding,
+  nextSettings,
+} from './upgrade-checks/check.ts';
 import { DATA_CHECKS } from './upgrade-checks/data.ts';
 import { INGRESS_CHECKS } from './upgrade-checks/ingress.ts';
 import { PACKAGES_CHECKS } from './upgrade-checks/packages.ts';
@@ -28,22 +34,12 @@ export interface UpgradeStep {
   readonly app: string;
   /** What changes for the app, and what to do about it. */
   readonly step: string;
+  /** The upgrade is refused until the user has done it. */
+  readonly isRefusal?: true;
 }
 
-const KEEP_ADVICE = 'In "keep", give only the path in the app\'s folder, and deploy it again.';
-
-/** Stored packages can have a volume in Docker's form, which is taken for the name of one directory. */
-function lostVolumes({ app, plan, manifest: { image, keep = [] } }: Deployed): string[] {
-  if (plan.ties?.partOf !== undefined) return [];
-  const paths = image?.volumes ?? keep;
-  return paths.flatMap((path) => {
-    const { target } = dockerMount(path) ?? {};
-    // The image may declare that volume itself.
-    if (target === undefined || paths.some((kept) => `${target}/`.startsWith(`${kept}/`)))
-      return [];
-    return `The data in ${target} is not kept, because its volume is written as ${path}. Copy the files out with \`mesh exec\` before ${app} restarts. ${image ? volumeAdvice(app, path) : KEEP_ADVICE}`;
-  });
-}
+const volumesWithoutData: Check = ({ app, plan, manifest }) =>
+  plan.ties?.partOf === undefined ? lostVolumes(app, manifest).map((refusal) => ({ refusal })) : [];
 
 // Release 0.6.0 runs some apps with the defaults of the release that deployed them. Its state directory marks these
 // apps, and the next runtime deletes the marks.
@@ -163,8 +159,8 @@ export async function upgradeSteps(
     warn(`Could not check ${what}: ${errorMessage(error)}`);
     return [];
   };
-  const checks = [lostVolumes, ...(mesh.version.startsWith('0.6.') ? CHECKS_FROM_060 : [])];
-  const stepsOf = async (status: AppStatus): Promise<string[]> => {
+  const checks = [volumesWithoutData, ...(mesh.version.startsWith('0.6.') ? CHECKS_FROM_060 : [])];
+  const stepsOf = async (status: AppStatus): Promise<Finding[]> => {
     const { app, plan } = status;
     const packed = peekManifest(join(homePaths(mesh.home).repo, `${plan.digest}.spore`));
     // The servers that have the package check it.
@@ -177,6 +173,10 @@ export async function upgradeSteps(
   const steps: UpgradeStep[] = [];
   for (const status of await control.apps().catch(failed('the apps')))
     for (const step of await stepsOf(status).catch(failed(status.app)))
-      steps.push({ app: status.app, step });
+      steps.push(
+        typeof step === 'string'
+          ? { app: status.app, step }
+          : { app: status.app, step: step.refusal, isRefusal: true },
+      );
   return steps;
 }

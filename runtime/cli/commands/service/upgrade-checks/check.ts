@@ -15,8 +15,10 @@ export interface Deployed extends AppStatus {
   readonly manifest: SporeManifest;
 }
 
-/** Returns what changes for the app, and what to do about it. */
-export type Check = (deployed: Deployed) => readonly string[] | Promise<readonly string[]>;
+/** What changes for the app, and what to do about it. A `refusal` blocks the upgrade. */
+export type Finding = string | { readonly refusal: string };
+
+export type Check = (deployed: Deployed) => readonly Finding[] | Promise<readonly Finding[]>;
 
 /** The configuration of the next runtime, which inherits the running one's arguments and environment. */
 export function nextSettings({ pid }: MeshInfo) {
