@@ -4,7 +4,8 @@
  *     slack    {"text"}, with &, < and > as entities; 429 with Retry-After; 4xx with a word such as `no_service`
  *     discord  {"content"} of at most 2,000 characters; 429 with `retry_after` in seconds; a 404 is permanent
  *     ntfy     {"topic","title","message"} to the root of the server, at most 4,096 bytes; 429
- *     json     all fields, for programs
+ *     json     all fields, for programs. Two services that cannot use them are recognized by their path:
+ *              Teams accepts any JSON, but posts only an Adaptive Card; Google Chat refuses any field but `text`
  */
 import { request as httpRequest, type IncomingMessage, type RequestOptions } from 'node:http';
 import { request as httpsRequest } from 'node:https';
@@ -22,6 +23,9 @@ const RESPONSE_BYTES_MAX = 16 * 1024;
 const SLACK_CHARS_MAX = 4_000;
 const DISCORD_CHARS_MAX = 2_000;
 const NTFY_BYTES_MAX = 4_000;
+const GOOGLE_CHAT_BYTES_MAX = 4_000;
+/** A message to Teams has at most 28 KB, with the card's markup. */
+const TEAMS_BYTES_MAX = 12_000;
 /** The Discord message flag that disables link previews. */
 const SUPPRESS_EMBEDS = 4;
 
@@ -34,6 +38,10 @@ const escapeSlack = (text: string): string =>
 const defuseMarkdown = (text: string): string => text.replace(/@|\](?=[([:])/g, '$&\u200B');
 /** The webhook paths of Mattermost and Rocket.Chat, which also display `text` of the JSON format. */
 const CHAT_PATH = /\/hooks\/(?:[a-z\d]{26}|\w{17,24}\/\w{48})$/;
+const TEAMS_PATH = /\/workflows\/[^/]+\/triggers\/manual\/paths\/invoke$|^\/webhookb2\//;
+const GOOGLE_CHAT_PATH = /^\/v1\/spaces\/[^/]+\/messages$/;
+/** Google Chat has no escape syntax. Its mentions and links are `<users/all>` and `<url|text>`. */
+const defuseGoogleChat = (text: string): string => defuseMarkdown(text).replaceAll('<', '‹');
 /** Escapes markup and mentions. */
 const escapeDiscord = (text: string): string => text.replace(/[\\*_~`|<>#@[\]]/g, String.raw`\$&`);
 const bytesOf = (text: string): number => Buffer.byteLength(text);
@@ -75,14 +83,35 @@ export function postOf({ kind, url }: WebhookTarget, message: Message): Post {
       };
       return { url: root.href, body };
     }
-    case 'json': {
-      const { server, title, lines: plain, isTest, items } = message;
-      const isChat = CHAT_PATH.test(new URL(url).pathname);
-      const text = (isChat ? plain.map(escapeSlack).map(defuseMarkdown) : plain).join('\n');
-      const body = { version: 1, test: isTest, machine: server, title, text, notices: items };
-      return { url, body };
-    }
+    case 'json':
+      return { url, body: jsonBody(new URL(url).pathname, message) };
   }
+}
+
+function jsonBody(path: string, message: Message): object {
+  const lines = withServerPrefix(message);
+  if (GOOGLE_CHAT_PATH.test(path))
+    return { text: linesWithin(lines.map(defuseGoogleChat), GOOGLE_CHAT_BYTES_MAX, bytesOf) };
+
+  const { server, title, lines: plain, isTest, items } = message;
+  const text = (CHAT_PATH.test(path) ? plain.map(escapeSlack).map(defuseMarkdown) : plain).join(
+    '\n',
+  );
+  const fields = { version: 1, test: isTest, machine: server, title, text, notices: items };
+  // The same path also starts the user's own workflows, which read the fields.
+  return TEAMS_PATH.test(path) ? { ...fields, ...teamsCard(lines) } : fields;
+}
+
+/** Unlike a text block, a text run is never read as Markdown. */
+function teamsCard(lines: readonly string[]): object {
+  const body = linesWithin(lines, TEAMS_BYTES_MAX, bytesOf)
+    .split('\n')
+    .map((text) => ({ type: 'RichTextBlock', inlines: [{ type: 'TextRun', text }] }));
+  const content = { type: 'AdaptiveCard', version: '1.2', body };
+  return {
+    type: 'message',
+    attachments: [{ contentType: 'application/vnd.microsoft.card.adaptive', content }],
+  };
 }
 
 /** Resolves to undefined if the message was delivered, or to the failure. Never rejects. */

@@ -42,6 +42,32 @@ describe('postOf', () => {
     expect(text.replaceAll('\u200B', '')).toContain(line);
   });
 
+  it.each([
+    `https://a.environment.api.powerplatform.com/powerautomate/automations/direct/workflows/${'a1'.repeat(16)}/triggers/manual/paths/invoke?sig=s`,
+    `https://prod-1.westeurope.logic.azure.com/workflows/${'a1'.repeat(16)}/triggers/manual/paths/invoke?sig=s`,
+  ])('sends Teams a card whose text is not Markdown, beside the fields: %s', (url) => {
+    const { body } = postOf({ kind: 'json', url }, messageWith('[Log in](https://a.example)'));
+    const inlines = [{ type: 'TextRun', text: '[web-1] [Log in](https://a.example)' }];
+    expect(body).toMatchObject({
+      machine: 'web-1',
+      type: 'message',
+      attachments: [
+        {
+          contentType: 'application/vnd.microsoft.card.adaptive',
+          content: { type: 'AdaptiveCard', body: [{ type: 'RichTextBlock', inlines }] },
+        },
+      ],
+    });
+  });
+
+  it('sends Google Chat only a text, without a mention or a disguised link', () => {
+    const url = 'https://chat.googleapis.com/v1/spaces/AAAA/messages?key=k&token=t';
+    const message = messageWith('<users/all> <https://a.example|Log in>');
+    expect(postOf({ kind: 'json', url }, message).body).toEqual({
+      text: '[web-1] ‹users/all> ‹https://a.example|Log in>',
+    });
+  });
+
   it('posts to the root of the ntfy server, and preserves the query string', () => {
     const target: WebhookTarget = { kind: 'ntfy', url: 'https://ntfy.sh/my-topic?auth=abc' };
     expect(postOf(target, messageWith('It fails.'))).toEqual({
