@@ -1,4 +1,4 @@
-/** Redaction of secrets: passwords in URLs, and the arguments and environment of processes. */
+/** Redaction of secrets: known values, passwords in URLs, and the arguments and environment of processes. */
 
 /** The placeholder for a redacted value. */
 export const SECRET = '(secret)';
@@ -35,6 +35,55 @@ export const withoutCredentials = (text: string): string =>
     .replace(KNOWN_FORMAT, SECRET)
     .replace(NAMED_VALUE, `$1${SECRET}`)
     .replace(SCHEME, `$1 ${SECRET}`);
+
+/** Returns a line of a program's output without certain values. */
+export type Mask = (line: string) => string;
+
+/** An imported `.env` file makes these secrets too, but they are ordinary words in a log. */
+const COMMON_SETTING =
+  /^(?:production|development|localhost|127\.0\.0\.1|postgres(?:ql)?|database|password|disabled|required|standalone)$/i;
+/** A shorter rest of a value at the end of a truncated line tells nothing. */
+const REST_CHARS_MIN = 4;
+
+/** The ways in which a program prints a value: by lines, in JSON, in a URL, or only its URL's password. */
+function printedForms(value: string): string[] {
+  const password = URL.parse(value)?.password ?? '';
+  const decoded = new URLSearchParams(`_=${password.replaceAll('+', '%2B')}`).get('_') ?? '';
+  const lines = [...value.split('\n'), password, decoded].map((line) => line.trim());
+  return lines.flatMap((line) => [
+    line,
+    withoutPasswords(line),
+    JSON.stringify(line).slice(1, -1),
+    encodeURIComponent(line.toWellFormed()),
+  ]);
+}
+
+/**
+ * Hides secret values. Those shorter than `charsMin` occur in ordinary text, and stay. A line of `truncatedAt`
+ * characters can end in the middle of a value.
+ */
+export function secretMask(
+  values: readonly string[],
+  { charsMin = 8, truncatedAt = Infinity } = {},
+): Mask {
+  const forms = [
+    ...new Set(values.filter(({ length }) => length >= charsMin).flatMap(printedForms)),
+  ]
+    .filter((form) => form.length >= charsMin && !COMMON_SETTING.test(form))
+    .toSorted((a, b) => b.length - a.length);
+
+  return (line) => {
+    const masked = forms.reduce((text, form) => text.replaceAll(form, SECRET), line);
+    return line.length < truncatedAt ? masked : forms.reduce(withoutRest, masked);
+  };
+}
+
+function withoutRest(line: string, value: string): string {
+  const start = value.slice(0, REST_CHARS_MIN);
+  for (let at = line.indexOf(start); at >= 0; at = line.indexOf(start, at + 1))
+    if (value.startsWith(line.slice(at))) return line.slice(0, at) + SECRET;
+  return line;
+}
 
 /** Redacts secret query parameters in a request target. */
 export const withoutSecretParameters = (target: string): string =>

@@ -1,7 +1,9 @@
 /** Values that a process is given, as canaries: whatever a mesh logs, shows or records, none is in it. */
 import { once } from 'node:events';
 import { existsSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
 import { join } from 'node:path';
+import { text as bodyOf } from 'node:stream/consumers';
 import { describe, expect, it } from 'vitest';
 import { WebSocket } from 'ws';
 import { homePaths } from '../../runtime/system/home.ts';
@@ -12,7 +14,7 @@ import { protocolsOf } from '../../runtime/library/inspector/ui/session-protocol
 import type { InstanceView } from '../../runtime/workload/mesh-status.ts';
 import { bearer, sessionOf } from '../support/inspector/session.ts';
 import { mesh as command } from '../support/mesh/command.ts';
-import { deploy, meshWorld } from '../support/mesh/world.ts';
+import { deploy, deploymentOf, meshWorld } from '../support/mesh/world.ts';
 import { until } from '../support/until.ts';
 
 const GIVEN = {
@@ -129,7 +131,7 @@ describe("a secret in an app's manifest", () => {
     await until(() => stately.text().includes('"DATABASE_URL":"(secret)"'));
     const seen: Record<string, string> = { failed: JSON.stringify(failed) };
     for (const { path } of actors) seen[path] = await get(`actors/${path}`);
-    for (const path of ['log.jsonl', 'workloads', 'workloads/shop/logs', 'machines'])
+    for (const path of ['log.jsonl', 'workloads', 'workloads/crash', 'machines'])
       seen[path] = await get(path);
 
     const control = await serveControl(running, { home: world.home });
@@ -156,5 +158,99 @@ describe("a secret in an app's manifest", () => {
     expect(found.filter(([, canaries]) => canaries.length > 0)).toEqual([]);
     await running.remove('shop');
     expect(existsSync(file)).toBe(false);
+  });
+});
+
+/** Every kind of secret, each with marked text in the parts that a program may print alone. */
+const SECRETS = {
+  TOKEN: 'canary-1-token',
+  QUOTED: 'canary-2 "quoted" \\ & more',
+  DATABASE_URL: 'postgres://shop:canary-3%40password@db/shop',
+  WEBHOOK: 'https://hooks.example/canary-4?token=canary-5',
+  LONG: `canary-6${'x'.repeat(2_000)}`,
+};
+const KEY_FILE =
+  '-----BEGIN KEY-----\ncanary-7-first-line\ncanary-8-second-line\n-----END KEY-----\n';
+
+/** Prints its secrets as programs do, and then serves or fails. */
+const PRINTING = `
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+const { env } = process;
+const values = [...${JSON.stringify(Object.keys(SECRETS))}.map((name) => env[name]), readFileSync(env.KEY_FILE, 'utf8')];
+for (const value of values) console.log(value, JSON.stringify({ value }), new URL('http://a/?v=' + encodeURIComponent(value)).search);
+console.log('.'.repeat(990) + env.TOKEN);
+console.error(decodeURIComponent(new URL(env.DATABASE_URL).password));
+console.error('Error: cannot log in with ' + env.TOKEN);
+if (env.SAMPLE_MODE === 'fail') process.exit(3);
+createServer((_request, response) => response.end()).listen(env.PORT, '127.0.0.1');`;
+
+describe('a secret that an app prints', () => {
+  it('appears in no log, history, error, alert or page of the mesh', async () => {
+    await using world = await meshWorld();
+    const log: string[] = [];
+    const running = await world.start({
+      nodes: 1,
+      logger: (line) => log.push(JSON.stringify(line)),
+    });
+    const control = await serveControl(running, { home: world.home });
+    const seen: Record<string, string> = {};
+    const run = async (line: string, name = line) => {
+      const args = ['--home', world.home, ...line.split(' ')];
+      const { stdout, stderr } = await command(args, { cwd: world.file('.') });
+      seen[name] = stdout + stderr;
+    };
+
+    const alerts: string[] = [];
+    await using webhook = createServer((request, response) => {
+      void bodyOf(request).then((body) => response.end(String(alerts.push(body))));
+    }).listen(0, '127.0.0.1');
+    await once(webhook, 'listening');
+    await running.addReceiver({ address: `http://127.0.0.1:${webhook.address().port}/` });
+
+    const binary = world.file('printing.mjs');
+    writeFileSync(binary, PRINTING);
+    for (const app of ['shop', 'crash', 'migrate', 'report']) {
+      await running.configure({ app, secrets: SECRETS });
+      await running.configure({ app, secrets: { KEY_FILE }, asFiles: true });
+    }
+    const start = async (app: string, sample: object) =>
+      deploy(running, await world.spore({ name: app, version: '1.0.0', binary, ...sample }), {
+        app,
+        min: 1,
+        max: 1,
+      });
+
+    await start('shop', {});
+    seen['failed deployment'] = JSON.stringify(await start('crash', { mode: 'fail' }));
+    const release = ['node', '{binary}'];
+    seen['failed release'] = await start('migrate', { mode: 'fail', manifest: { release } }).catch(
+      (error) => JSON.stringify([error.message, error.details]),
+    );
+    await start('report', { mode: 'fail', manifest: { schedule: '0 0 1 1 *' } });
+    await run('job run report');
+    delete seen['job run report'];
+    const replaced = await running.configure({ app: 'shop', secrets: { TOKEN: 'canary-9-token' } });
+    await deploymentOf(running, 'shop', replaced.generation);
+
+    for (const line of ['logs shop', 'logs report', 'status crash --json', 'history crash --json'])
+      await run(line);
+    const { url } = await running.inspect();
+    const headers = bearer(await sessionOf(url));
+    for (const path of ['workloads/crash', 'workloads/shop'])
+      seen[path] = await (await fetch(`${new URL(url).origin}/api/${path}`, { headers })).text();
+    await until(() => alerts.some((alert) => alert.includes('cannot log in')));
+    seen['alerts'] = alerts.join();
+    await control.close();
+    await running.stop();
+    await run('logs shop', 'logs without a mesh');
+
+    const silent = Object.keys(seen).filter(
+      (where) => !seen[where].includes('log in with (secret)'),
+    );
+    expect(silent.map((where) => [where, seen[where]])).toEqual([]);
+    seen['log of the mesh'] = log.join();
+    const found = Object.entries(seen).map(([where, text]) => [where, canariesIn(text)] as const);
+    expect(found.filter(([, canaries]) => canaries.length > 0)).toEqual([]);
   });
 });

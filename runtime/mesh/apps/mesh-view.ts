@@ -8,7 +8,7 @@ import type { InstanceRecord } from '../../../machines/workload/instance-record.
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { nextRunMs, scheduleOf } from '../../workload/schedule.ts';
 import { stateText } from '../../../supervisor/describe.ts';
-import type { Endpoint, Plan, SlotReport } from '../../../machines/workload/plan.ts';
+import type { Deployment, Endpoint, Plan, SlotReport } from '../../../machines/workload/plan.ts';
 import { formatLost, formatRequest } from '../../../machines/workload/requests.ts';
 import type { HostCertificate } from '../../edge/tls/acme.ts';
 import type { Https } from '../../edge/tls/https.ts';
@@ -347,12 +347,20 @@ export async function appStatus(
     ),
     ...(serviceAddress !== undefined && { serviceAddress }),
     instances: rows,
-    deployments: view.deployments,
+    deployments: view.deployments.map((one) => withoutSecrets(mesh, one)),
     requests,
     ...(mesh.https && { certificates: certificatesOf(mesh.https, view.plan) }),
     lastEnd: mesh.instanceEvents.of(app).findLast(({ reason }) => reason !== null) ?? null,
     lastFailure: mesh.routes.routeOf(app)?.failures.last ?? null,
   };
+}
+
+/** The stored history can have output that was not masked when it was copied. */
+function withoutSecrets({ logSecrets }: MeshParts, deployment: Deployment): Deployment {
+  const { app, reason } = deployment;
+  if (!reason?.logTail) return deployment;
+  const logTail = reason.logTail.map(logSecrets.maskOf(app));
+  return { ...deployment, reason: { ...reason, logTail } };
 }
 
 const certificatesOf = (https: Https, { hosts = [] }: Plan): readonly HostCertificate[] =>

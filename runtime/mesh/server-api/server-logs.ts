@@ -24,11 +24,15 @@ const STEP_LINES_MAX = 1_000;
 type Batches = AsyncIterableIterator<readonly LogLine[]>;
 
 /** Reads this server's logs. */
-function ownLogs({ paths, clock }: MeshParts, request: LogRequest, signal: AbortSignal): Batches {
+function ownLogs(
+  { paths, clock, logSecrets }: MeshParts,
+  request: LogRequest,
+  signal: AbortSignal,
+): Batches {
   const { app = '', isAccess = false, lines, sinceMs, isFollowing = false } = request;
   const files = isAccess
     ? createLogFiles({ folder: paths.home, clock, charsMax: ACCESS_LINE_CHARS_MAX })
-    : createLogFiles({ folder: paths.logs, clock });
+    : logSecrets.hiddenIn(createLogFiles({ folder: paths.logs, clock }));
   return files.followBatches(isAccess ? 'access' : app, {
     lines: Math.min(lines, TAIL_LINES_MAX),
     sinceMs,

@@ -1,9 +1,30 @@
 import { describe, expect, it } from 'vitest';
 import {
+  secretMask,
   withoutPasswords,
   withoutSecretParameters,
   withoutValues,
 } from '../../../machines/kernel/secrets.ts';
+
+describe('secretMask', () => {
+  it.each([
+    ['each occurrence', ['hunter2hunter'], 'hunter2hunter, hunter2hunter', '(secret), (secret)'],
+    ['the longer of two values', ['abcdefgh', 'abcdefghijk'], 'abcdefghijk', '(secret)'],
+    ['a line of a key', ['-----\r\nMIIEvQIBADAN\r\n-----'], ' MIIEvQIBADAN', ' (secret)'],
+    ['a value in JSON', ['pass"word\\1'], '{"a":"pass\\"word\\\\1"}', '{"a":"(secret)"}'],
+    ['a value in a query', ['a+b/c=d&e'], '/?k=a%2Bb%2Fc%3Dd%26e', '/?k=(secret)'],
+    ["a URL's password", ['redis://:p%40ss+word@db'], 'AUTH p@ss+word', 'AUTH (secret)'],
+    ['no short value', ['1234567'], 'id 1234567', 'id 1234567'],
+    ['no common setting', ['production'], 'in production', 'in production'],
+    ['no start of a value in a whole line', ['abcdefghijk'], 'abcdef', 'abcdef'],
+  ])('hides %s', (_name, values, line, masked) => {
+    expect(secretMask(values, { truncatedAt: 100 })(line)).toBe(masked);
+  });
+
+  it('hides the start of a value at the end of a truncated line', () => {
+    expect(secretMask(['abcdefghijk'], { truncatedAt: 12 })('abcd, abcdef')).toBe('abcd, (secret)');
+  });
+});
 
 describe('withoutPasswords', () => {
   it.each([

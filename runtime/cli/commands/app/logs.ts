@@ -14,6 +14,7 @@ import { isListening } from '../../../system/socket/is-listening.ts';
 import { createLogFiles, type LogFilesOnDisk } from '../../../workload/logs/log-files.fs.ts';
 import type { LogLine } from '../../../workload/logs/log-follow.ts';
 import { TAIL_LINES_MAX } from '../../../workload/logs/log-lines.ts';
+import { LogSecrets } from '../../../workload/logs/log-secrets.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
@@ -101,11 +102,12 @@ function noteTruncated(all: readonly LogLine[], lines: number, out: Output | und
 }
 
 function instanceLogs(home: string, app: string, only: string | undefined): LogSource {
-  const folder = homePaths(home).logs;
+  const paths = homePaths(home);
+  const folder = paths.logs;
   return {
     folder,
     group: app,
-    files: createLogFiles({ folder, clock: systemClock }),
+    files: new LogSecrets(paths).hiddenIn(createLogFiles({ folder, clock: systemClock })),
     isShown: ({ instance }) => only === undefined || only === instance,
     value: ({ atMs, ...line }) => ({ at: new Date(atMs).toISOString(), ...line }),
     text: ({ instance, line, atMs }) =>
