@@ -131,8 +131,9 @@ describe("a secret in an app's manifest", () => {
     await until(() => stately.text().includes('"DATABASE_URL":"(secret)"'));
     const seen: Record<string, string> = { failed: JSON.stringify(failed) };
     for (const { path } of actors) seen[path] = await get(`actors/${path}`);
-    for (const path of ['log.jsonl', 'workloads', 'workloads/crash', 'machines'])
-      seen[path] = await get(path);
+    for (const path of ['log.jsonl', 'workloads', 'machines']) seen[path] = await get(path);
+    // An app's page shows the variables that are plain settings.
+    seen['page'] = (await get('workloads/crash')).replace(GIVEN.env.MODE, '');
 
     const control = await serveControl(running, { home: world.home });
     const run = async (line: string) => {
@@ -223,7 +224,7 @@ describe('a secret that an app prints', () => {
 
     await start('shop', {});
     seen['failed deployment'] = JSON.stringify(await start('crash', { mode: 'fail' }));
-    const release = ['node', '{binary}'];
+    const release = ['node', '--input-type=module', '--eval', PRINTING];
     seen['failed release'] = await start('migrate', { mode: 'fail', manifest: { release } }).catch(
       (error) => JSON.stringify([error.message, error.details]),
     );
