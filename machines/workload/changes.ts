@@ -3,7 +3,15 @@
  * never their values.
  */
 import { counted } from '../kernel/quantities.ts';
-import type { Change, Configuration, Deployment, HostClaim, Origin, Plan } from './plan.ts';
+import {
+  claimText,
+  type Change,
+  type Configuration,
+  type Deployment,
+  type HostClaim,
+  type Origin,
+  type Plan,
+} from './plan.ts';
 
 const NOTHING: Configuration = { env: {}, secrets: {} };
 
@@ -64,7 +72,7 @@ export function changesOf(difference: Difference): Change[] {
 
 const serializeHosts = (hosts: readonly HostClaim[]): string =>
   hosts
-    .map(({ host, path, port = '' }) => `${port}=${host}${path}`)
+    .map((claim) => `${claim.port ?? ''}=${claimText(claim)}`)
     .toSorted()
     .join(' ');
 
@@ -163,9 +171,7 @@ function formatChange(change: Change): string {
         ? counted(change.min, 'instance')
         : `${String(change.min)} to ${String(change.max)} instances`;
     case 'hosts':
-      return change.hosts.length === 0
-        ? 'no host'
-        : `at ${change.hosts.map(({ host, path }) => host + (path === '/' ? '' : path)).join(', ')}`;
+      return change.hosts.length === 0 ? 'no host' : `at ${change.hosts.map(claimText).join(', ')}`;
     case 'move':
       return `moved to ${change.machine}`;
     case 'with':

@@ -30,7 +30,18 @@ export interface HostClaim {
   readonly path: string;
   /** The name of an entry in the manifest's `ports`. Default: the main port. */
   readonly port?: string;
+  /** Keeps the host on plain HTTP: it gets no certificate, and is not redirected to HTTPS. */
+  readonly scheme?: 'http';
 }
+
+/** Returns each host that is not kept on plain HTTP, once. */
+export const secureHosts = (claims: readonly HostClaim[]): string[] => [
+  ...new Set(claims.filter(({ scheme }) => scheme === undefined).map(({ host }) => host)),
+];
+
+/** Formats a claim without its port: `shop.example.com`, or `http://shop.example.com/api`. */
+export const claimText = ({ scheme, host, path }: HostClaim): string =>
+  (scheme === undefined ? '' : `${scheme}://`) + host + (path === '/' ? '' : path);
 
 /** How an app is related to other apps. */
 export interface Ties {

@@ -17,7 +17,7 @@ export const SERVING_OPTIONS: readonly OptionSpec[] = [
   },
   {
     flags: '--trusted-proxies <addresses>',
-    summary: 'upstream proxies to trust, such as 10.0.0.0/8, or none (default this server)',
+    summary: 'upstream proxies to trust, such as 127.0.0.1 or 10.0.0.0/8 (default: none)',
   },
   {
     flags: '--proxy-protocol',

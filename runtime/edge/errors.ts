@@ -51,10 +51,10 @@ export const EDGE_ERRORS = {
   },
   MESH_ERR_EDGE_HOST_UNKNOWN: {
     status: 421,
-    hint: 'Assign the host to an app with `mesh run APP … --host NAME`, or add it to `allowed_hosts`.',
+    hint: 'Assign the host to an app with `mesh run APP … --host NAME`. For a name that is used only on this server, add it to `allowed_hosts`.',
     explain:
-      'No app has claimed the requested host, and it is neither an IP address nor a name of this server. ' +
-      'The edge rejects unknown hosts to prevent DNS rebinding, in which a website points its own name at ' +
+      'No app has claimed the requested host. A request to a public port, or through another proxy, reaches only ' +
+      'an app that has. On the local port, the edge rejects unknown hosts to prevent DNS rebinding, in which a website points its own name at ' +
       "this server to read its visitors' local apps.",
   },
   MESH_ERR_EDGE_APP_UNKNOWN: {
@@ -66,7 +66,7 @@ export const EDGE_ERRORS = {
   },
   MESH_ERR_EDGE_HTTPS_ONLY: {
     status: 403,
-    hint: 'Use HTTPS. If the host has no certificate yet, run `mesh access link` to see why.',
+    hint: 'Use HTTPS. If the mesh does not serve it yet, run `mesh access link` to see why.',
     explain:
       'Except on the server itself, the dashboard is served only over HTTPS, to protect logins from ' +
       'eavesdropping. The certificate is requested once the host points to this server. A proxy in front ' +
@@ -120,7 +120,14 @@ export const EDGE_ERRORS = {
     status: 403,
     hint: 'Add the address to `edge.allowFrom`. `mesh logs APP --access` shows the address that the proxy saw.',
     explain:
-      "The client's address is not in `edge.allowFrom` of the app's manifest. While `trusted_proxies` is not set, the address in each forwarding header from a local proxy, such as X-Real-IP, must be allowed too. The request was not forwarded.",
+      "The client's address is not in `edge.allowFrom` of the app's manifest. The request was not forwarded.",
+  },
+  MESH_ERR_EDGE_PROXY_UNTRUSTED: {
+    status: 403,
+    hint: 'In mesh.toml, set `trusted_proxies` to "127.0.0.1, ::1" if a local proxy sets X-Forwarded-For, or else to "none".',
+    explain:
+      'A request with forwarding headers arrived at the local port, and `trusted_proxies` is not set. The edge cannot ' +
+      'tell whether a proxy set those headers, or a visitor did through a tunnel. The request was not forwarded.',
   },
   MESH_ERR_EDGE_RATE_LIMIT: {
     status: 429,

@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { BlockList, isIP } from 'node:net';
 import { urlHost } from './listen-address.ts';
-import { ADDRESS_HEADERS, flatten, isHost } from './wire/fields.ts';
+import { flatten, isHost } from './wire/fields.ts';
 import type { RequestHead } from './wire/request-head.ts';
 
 /** The prefix of IPv4-mapped addresses on a dual-stack socket. */
@@ -58,6 +58,7 @@ export function newRequestId(): string {
 interface ForwardedInfo {
   address: string;
   scheme: string;
+  /** Null unless another app has called a service address. */
   host: string | null;
   prefix: string;
   /** Whether the proxy sent `Forwarded`. If so, the instance receives that header too. */
@@ -74,6 +75,8 @@ interface CachedLines extends Pick<RequestHead, 'fields' | 'host'> {
 
 const REQUEST_ID = /^[\w.:+/=@-]{1,128}$/;
 const PREFIX = /^(?:\/[\w.~-]+)+$/;
+/** Frameworks build URLs from these too, and a proxy passes on the ones that its client sent. */
+const RESTATES_URL = /^x-forwarded-(?:host|server|port|scheme|protocol|ssl)$/;
 const first = (list: string): string => list.split(',', 1)[0]?.trim() ?? '';
 
 /** The remote end of a client connection: its address, and whether it is a trusted proxy. */
@@ -87,7 +90,6 @@ export class Origin {
   readonly #lines: string;
   #isTrusted: boolean | null = null;
   #lastRead: { readonly lines: string; readonly info: ForwardedInfo } | null = null;
-  #lastReported: { readonly lines: string; readonly clients: readonly string[] } | null = null;
   /**
    * Cached from the last request, because requests on one connection usually have the same headers.
    */
@@ -113,24 +115,6 @@ export class Origin {
     return fields.forwarded === '' || !this.isTrusted
       ? this.address
       : this.#read(fields.forwarded).address;
-  }
-
-  /**
-   * Returns the client's address according to each forwarding header of a trusted proxy, with '' for
-   * an unreadable one. A proxy sets some of these headers, and passes on the client's for the rest.
-   */
-  reportedIn({ fields }: RequestHead): readonly string[] {
-    const trusted = this.#trusted;
-    if (trusted === null || !this.isTrusted) return [];
-    const lines = fields.forwarded + fields.clientAddresses + fields.underscored;
-    if (this.#lastReported?.lines !== lines) {
-      const clients = chainsIn(lines).map((chain) => {
-        const client = chain.findLast((hop) => !isListed(trusted, addressIn(hop) ?? ''));
-        return addressIn(client ?? chain[0] ?? '') ?? '';
-      });
-      this.#lastReported = { lines, clients };
-    }
-    return this.#lastReported.clients;
   }
 
   /** Returns the path prefix that a trusted proxy stripped, or ''. */
@@ -208,20 +192,24 @@ export class Origin {
     };
     const chain: string[] = [];
     let realIp = '';
+    let scheme: string | undefined;
     for (const line of lines.split('\r\n')) {
       const colon = line.indexOf(':');
       const value = line.slice(colon + 2);
       const name = line.slice(0, colon);
       if (name === 'x-forwarded-for') chain.push(...value.split(','));
-      else if (name === 'x-forwarded-proto') takeScheme(info, first(value));
-      else if (name === 'x-forwarded-host') takeHost(info, first(value));
-      else if (name === 'x-forwarded-prefix') {
+      else if (name === 'x-forwarded-proto') scheme = first(value);
+      // The Host of a service address says nothing about the site that the calling app serves.
+      else if (name === 'x-forwarded-host' && this.app !== undefined) {
+        if (isHost(first(value))) info.host = first(value);
+      } else if (name === 'x-forwarded-prefix') {
         if (PREFIX.test(value)) info.prefix = value;
       } else if (name === 'x-real-ip') realIp = value;
       else if (name === 'forwarded') info.hasForwarded = true;
-      else if (name !== '') info.others += `${line}\r\n`;
+      else if (name !== '' && !RESTATES_URL.test(name)) info.others += `${line}\r\n`;
     }
     if (info.hasForwarded) readForwarded(lines, info, chain);
+    if (scheme !== undefined) takeScheme(info, scheme);
     if (chain.length === 0) chain.push(realIp);
     info.address = this.#clientIn(chain);
     return info;
@@ -243,22 +231,6 @@ export class Origin {
   }
 }
 
-/** The values of `for` in a `Forwarded` header (RFC 7239 §5.2). */
-const FOR_VALUES = /(?<=(?:^|[,;])[ \t]*for=)[^,;]*/gi;
-
-/** Returns the addresses in each header that reports them, from the client to the last proxy. */
-function chainsIn(lines: string): string[][] {
-  const chains = new Map<string | number, string>();
-  for (const { 1: name = '', 2: value = '', index } of lines.matchAll(/^(.+?): (.*)$/gm)) {
-    if (!ADDRESS_HEADERS.has(name.toLowerCase().replaceAll('_', '-'))) continue;
-    const hops = name === 'forwarded' ? value.match(FOR_VALUES)?.join() : value;
-    // Proxies append to these two lists. Of any other repeated header, each line may be the proxy's.
-    const key = name === 'forwarded' || name === 'x-forwarded-for' ? name : index;
-    if (hops !== undefined) chains.set(key, chains.has(key) ? `${chains.get(key)},${hops}` : hops);
-  }
-  return Array.from(chains.values(), (list) => list.split(','));
-}
-
 /** Parses `1.2.3.4`, `1.2.3.4:5`, `::1` or `[::1]:5`, which `Forwarded` may put in quotes. */
 function addressIn(entry: string): string | null {
   const text = entry.trim().replace(/^"(.*)"$/, '$1');
@@ -272,11 +244,7 @@ function takeScheme(info: ForwardedInfo, value: string): void {
   else if (scheme === 'http' || scheme === 'ws') info.scheme = 'http';
 }
 
-function takeHost(info: ForwardedInfo, value: string): void {
-  if (isHost(value)) info.host = value;
-}
-
-/** Parses `Forwarded` (RFC 7239 §4). `X-Forwarded-For` takes precedence if both are present. */
+/** Parses `Forwarded` (RFC 7239 §4). The `X-Forwarded-*` headers take precedence. */
 function readForwarded(lines: string, info: ForwardedInfo, chain: string[]): void {
   const values = [...lines.matchAll(/^forwarded: (.*)$/gm)].map(([, value = '']) => value);
   const hops = values.join(',').split(',');
@@ -291,7 +259,6 @@ function readForwarded(lines: string, info: ForwardedInfo, chain: string[]): voi
         .replace(/^"(.*)"$/, '$1');
       if (name === 'for' && !hasChain) chain.push(value);
       else if (name === 'proto' && at === 0) takeScheme(info, value);
-      else if (name === 'host' && at === 0) takeHost(info, value);
     }
 }
 

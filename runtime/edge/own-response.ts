@@ -59,7 +59,7 @@ export class OwnResponses {
 
   /**
    * Returns the edge's own response to a request, or null if it has none. `isPublic` is true for
-   * requests to a public address.
+   * requests to a public address, and for those that came through another proxy.
    */
   replyTo(
     origin: Origin,
@@ -74,7 +74,7 @@ export class OwnResponses {
     }
     if (site === null) return null;
     if (match === null) return isPublic ? null : this.#appList(head);
-    const secure = isPublic ? this.#httpsLocation(origin, head, match.movedTo ?? head.host) : null;
+    const secure = isPublic ? this.#httpsLocation(origin, head, match) : null;
     const to = secure ?? redirectOf(head, site, match, origin);
     return to === null ? null : { status: 308, fields: `Location: ${to}\r\n`, body: '' };
   }
@@ -96,14 +96,15 @@ export class OwnResponses {
   }
 
   /**
-   * Returns the HTTPS URL to redirect to, or null if the request is already secure or `host` has no
-   * certificate.
+   * Returns the HTTPS URL to redirect to, or null. A host without a certificate is redirected too,
+   * because its visitors would otherwise send their passwords in the clear.
    */
-  #httpsLocation(origin: Origin, head: RequestHead, host: string | null): string | null {
+  #httpsLocation(origin: Origin, head: RequestHead, match: RouteMatch): string | null {
     const { certificates, httpsPort } = this.#options;
     const { path } = head;
+    const host = match.movedTo ?? head.host;
     if (certificates === undefined || httpsPort === null || host === null) return null;
-    if (origin.isSecure(head) || !certificates.covers(nameIn(host))) return null;
+    if (origin.isSecure(head) || match.isPlain === true) return null;
     return `https://${nameIn(host)}${httpsPort === 443 ? '' : `:${httpsPort}`}${path}`;
   }
 
@@ -202,14 +203,12 @@ const isServed = ({ targets, waiting }: AppRoute): boolean =>
 
 const LOOPBACK = /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/;
 /**
- * Detects a proxy in front by the headers that it adds or removes. Browsers always request
+ * Detects a proxy in front that adds no header, by those that it removes. Browsers always request
  * keep-alive.
  */
 const isForwarded = ({ fields, isHttp10 }: RequestHead): boolean =>
   isHttp10 ||
-  fields.forwarded !== '' ||
   fields.options.close ||
-  /^via:/im.test(fields.lines) ||
   (!fields.options.keepAlive && /^user-agent: *mozilla\//im.test(fields.lines));
 
 /**

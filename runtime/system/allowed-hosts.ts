@@ -14,14 +14,10 @@ export function isAllowedHost(host: string | undefined, allowed: readonly string
   if (host === undefined) return true;
   const name = nameIn(host);
   if (isIP(name.replace(/^\[(.*)\]$/, '$1')) !== 0) return true;
-  return isNamed(name, ['.localhost', ...allowed]);
-}
-
-/** Whether `name` is in the list, or is a subdomain of an entry that begins with a dot. */
-export const isNamed = (name: string, list: readonly string[]): boolean =>
-  list.some(
+  return ['.localhost', ...allowed].some(
     (one) => name === one.replace(/^\./, '') || (one.startsWith('.') && name.endsWith(one)),
   );
+}
 
 /** Strips the port and lowercases the name: `Example.com:8080` becomes `example.com`. */
 export const nameIn = (host: string): string => host.replace(/:\d*$/, '').toLowerCase();

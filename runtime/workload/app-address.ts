@@ -15,7 +15,7 @@ export function appAddress(
   const claim = plan.hosts?.find((one) => !one.host.startsWith('*') && one.port === undefined);
   const certificate = certificates.find((one) => one.host === claim?.host);
   const isOrdered = certificate?.validUntil === null && certificate.problem === null;
-  if (claim && httpsPort !== undefined && (isOrdered || certificate?.validUntil)) {
+  if (claim && claim.scheme === undefined && httpsPort !== undefined) {
     const port = httpsPort === 443 ? '' : `:${String(httpsPort)}`;
     return { url: `https://${claim.host}${port}${claim.path}`, isOrdered };
   }

@@ -5,7 +5,7 @@ import { BlockList, isIPv6 } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import type { HostClaim, Plan } from '../../../machines/workload/plan.ts';
+import { claimText, type HostClaim, type Plan } from '../../../machines/workload/plan.ts';
 import type { MeshControl } from '../../mesh/control/mesh-control.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { homePaths } from '../../system/home.ts';
@@ -65,7 +65,10 @@ export function addressLines(
     ...(others.length > 0 ? [`Also at ${others.join(', ')}`] : []),
     ...(missing === undefined
       ? []
-      : [`It has no HTTPS certificate yet: ${missing.problem ?? ''}. See mesh status ${app}`]),
+      : [
+          `It has no HTTPS certificate yet: ${missing.problem ?? ''}. See mesh status ${app}`,
+          `To serve it over plain HTTP instead, write its host as http://${missing.host}`,
+        ]),
     ...(isLocal && isOverSsh
       ? [
           `That address works only on ${hostname()}. For remote access, give the app a domain: mesh run ${app} ${plan.digest.slice(0, 12)} --host shop.example.com`,
@@ -88,8 +91,8 @@ export const otherHosts = ({ hosts = [] }: Pick<Plan, 'hosts'>): string[] => {
 };
 
 /** Formats a host as `shop.example.com`, or `shop.example.com/api` if it has a path. */
-export const formatClaim = ({ host, path, port }: HostClaim): string =>
-  (path === '/' ? host : host + path) + (port === undefined ? '' : ` (${port})`);
+export const formatClaim = (claim: HostClaim): string =>
+  claimText(claim) + (claim.port === undefined ? '' : ` (${claim.port})`);
 
 /** Returns the app's main address, or undefined if the app does not listen on a port. */
 export function addressIn(info: MeshAddresses, status: AppAddresses): string | undefined {

@@ -63,20 +63,9 @@ export class Gate {
     this.#hashes = basicAuth && new Map(basicAuth.map(splitLogin));
   }
 
-  /**
-   * `reported` has other addresses that the client may have, which must be allowed too. Returns a
-   * promise only while the password is being hashed. It never rejects.
-   */
-  check(
-    address: string,
-    headerLines: string,
-    nowMs: number,
-    reported: readonly string[] = [],
-  ): Verdict | Promise<Verdict> {
-    const allowed = this.#addresses;
-    if (allowed && !isListed(allowed, address)) return 'address';
-    if (allowed && reported.some((one) => one !== address && !isListed(allowed, one)))
-      return 'address';
+  /** Returns a promise only while the password is being hashed. It never rejects. */
+  check(address: string, headerLines: string, nowMs: number): Verdict | Promise<Verdict> {
+    if (this.#addresses && !isListed(this.#addresses, address)) return 'address';
     if (this.#hashes === undefined) return 'admitted';
     const [, credentials] = CREDENTIALS.exec(headerLines) ?? [];
     if (credentials === undefined) return 'password';

@@ -112,11 +112,6 @@ export class Certificates {
     }));
   }
 
-  /** Whether there is a certificate for the host. */
-  covers(host: string): boolean {
-    return this.#find(host) !== undefined;
-  }
-
   /** Returns when the host's certificate expires, in milliseconds since the epoch. */
   expiryOf(host: string): number | undefined {
     return this.#find(host)?.notAfterMs;

@@ -18,7 +18,7 @@ type Copied = 'hstsSeconds' | 'limits' | 'pagesFolder' | 'port' | 'proxyProtocol
 
 export interface EdgeProcessOptions extends Pick<
   EdgeOptions,
-  Copied | 'isTrustDefault' | 'sockets'
+  Copied | 'refusesForwarded' | 'sockets'
 > {
   readonly allowedHosts: readonly string[];
   readonly trustedProxies: readonly string[];

@@ -75,6 +75,7 @@ export const hostClaimSchema: z.ZodType<HostClaim> = z.strictObject({
     // Clients resolve `.` and `..` before they send a request.
     .regex(/^\/(?:(?!\.{1,2}(?:\/|$))[\w.~-]+(?:\/(?=[^/])|$))*$/, 'is not a path such as /api'),
   port: z.string().refine(isName, 'does not begin with the name of a port').exactOptional(),
+  scheme: z.literal('http').exactOptional(),
 });
 
 const VARIABLES_MAX = 256;

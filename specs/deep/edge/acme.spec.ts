@@ -65,7 +65,7 @@ async function startWorld(configuration = {}) {
     },
     certified: (host: string): Promise<void> =>
       until(
-        () => certificates.covers(host),
+        () => certificates.expiryOf(host) !== undefined,
         () => problems.join(),
       ),
     async shown(host: string): Promise<X509Certificate> {
@@ -329,7 +329,9 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     await world.certified('shop.test');
     await world.pebble.reinstall();
     world.claim('shop.test', 'new.test');
-    await until(() => world.certificates.covers('new.test') || world.troubles.length > 0);
+    await until(
+      () => world.certificates.expiryOf('new.test') !== undefined || world.troubles.length > 0,
+    );
     expect(world.troubles).toEqual([]);
   });
 

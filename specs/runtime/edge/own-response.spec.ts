@@ -55,7 +55,7 @@ describe('the list of apps', () => {
   it.each([
     ['another name', ask('machine', PAGE)],
     ['another address', ask('10.0.0.1', PAGE)],
-    ['a proxy', ask('127.0.0.1', `${PAGE}X-Forwarded-For: 192.0.2.1\r\n`)],
+    ['a proxy that adds no header', ask('127.0.0.1', `${PAGE}Connection: close\r\n`)],
     ['another method', ask('127.0.0.1', 'Content-Length: 0\r\n', 'POST')],
     ['an unknown app', ask('127.0.0.1', '', 'GET', '/nobody')],
   ])('is not served for %s', async (_, request) => {

@@ -156,9 +156,10 @@ export async function parseHostClaims(input: string, path?: string): Promise<Hos
   if (input === 'none') return [];
   const { hostClaimSchema } = await import('../../../workload/fabric/arguments.schema.ts');
   const claims = input.split(',').map((one) => {
-    const [, port, name = ''] = /^(?:([^=/]*)=)?(.*)$/s.exec(one) ?? [];
+    const [, port, scheme, name = ''] = /^(?:([^=/]*)=)?(?:\s*(http):\/\/)?(.*)$/s.exec(one) ?? [];
     const claim = hostClaimSchema.safeParse({
       ...(port !== undefined && { port: port.trim() }),
+      ...(scheme !== undefined && { scheme }),
       // Browsers request `münchen.example` in its ASCII form (RFC 5891). The conversion drops
       // anything after the host, so such names are left for the schema to reject.
       host: (/[/\\?#]/.test(name) ? name : domainToASCII(name.trim()) || name).replace(/\.$/, ''),

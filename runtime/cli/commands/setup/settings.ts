@@ -1,6 +1,7 @@
 /** Creates and edits a server's `/etc/mycelium-mesh/mesh.toml` for `mesh setup`. */
 import { isDeepStrictEqual } from 'node:util';
 import { parse, stringify } from 'smol-toml';
+import { LOCAL_PROXIES } from '../../../mesh/ingress/proxy-trust.ts';
 import { SYSTEM_CONFIG, SYSTEM_HOME } from '../../config.ts';
 import { type ProjectFile, mergeSettings, parseProjectFile } from '../../config.schema.ts';
 import { checkListen } from '../../serving-options.ts';
@@ -38,6 +39,9 @@ export function changedSettings(before: string | null, { values, isBehindProxy }
     // Write the port explicitly, so that the next setup does not treat the file as untouched.
     Object.assign(wanted, {
       port: wanted['port'] ?? known['port'] ?? PORT,
+      // The web server is on this computer. Any other value is the user's own.
+      trusted_proxies:
+        wanted['trusted_proxies'] ?? known['trusted_proxies'] ?? LOCAL_PROXIES.join(', '),
       listen: undefined,
       acme_email: undefined,
     });

@@ -322,6 +322,7 @@ export const nginxConfig = (port: number): string =>
       proxy_set_header Host $http_host;
       proxy_set_header X-Forwarded-For $remote_addr;
       proxy_set_header X-Forwarded-Proto $scheme;
+      proxy_set_header X-Forwarded-Prefix "";
       proxy_set_header Upgrade $http_upgrade;
       proxy_set_header Connection upgrade;
     }

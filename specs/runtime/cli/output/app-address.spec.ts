@@ -23,7 +23,7 @@ describe('addressIn', () => {
     ['a certificate', 443, UNTIL, null, 'https://shop.test/api'],
     ['a failed renewal', 443, UNTIL, 'refused', 'https://shop.test/api'],
     ['another port', 8443, UNTIL, null, 'https://shop.test:8443/api'],
-    ['no certificate', 443, null, 'no file', 'http://shop.test:8080/api'],
+    ['no certificate', 443, null, 'no file', 'https://shop.test/api'],
   ])('returns the URL of an app with %s', (_, httpsPort, validUntil, problem, address) => {
     expect(addressIn({ edgeUrl, httpsPort }, statusOf(validUntil, problem))).toBe(address);
   });
@@ -32,6 +32,12 @@ describe('addressIn', () => {
     expect(addressIn({ edgeUrl, httpsPort: 443 }, statusOf(null, null))).toBe(
       'https://shop.test/api once it has its certificate: see mesh status shop',
     );
+  });
+
+  it('returns an HTTP URL for a host that stays on plain HTTP', () => {
+    const plan = { hosts: [{ host: 'shop.test', path: '/', scheme: 'http' }] };
+    const info = { edgeUrl, httpPort: 80, httpsPort: 443 };
+    expect(addressIn(info, { ...statusOf(UNTIL, null), plan })).toBe('http://shop.test/');
   });
 
   it('returns an HTTP URL if HTTPS is not configured', () => {

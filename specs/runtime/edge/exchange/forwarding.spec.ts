@@ -56,7 +56,11 @@ describe('request forwarding', () => {
   });
 
   it('drops hop-by-hop headers, including those listed in Connection, and adds its own', async () => {
-    await using world = await startEdgeFor(mirror);
+    await using world = await startEdgeFor(
+      mirror,
+      {},
+      { hosts: [{ host: 'a.test', path: '/app' }] },
+    );
     const reply = await world.ask(
       'POST /app/x HTTP/1.1\r\nHost: a.test\r\nX-Keep:   kept \t\r\nX-Hop: 1\r\nx-hop: 2\r\n' +
         'X-Request-Id: theirs\r\nConnection: close, X-Hop , keep-alive\r\nKeep-Alive: timeout=9\r\nTE: trailers\r\n' +

@@ -161,13 +161,13 @@ describe('an app with a gate', () => {
     await using world = await startEdgeFor(
       hashBody,
       {},
-      { gate },
+      { gate, hosts: [{ host: 'a.test', path: '/' }] },
       { trustedProxies: addressList(['127.0.0.1']) },
     );
     const from = (address, lines) =>
       world
         .client(address)
-        .send(getAt('app.localhost', '/', lines))
+        .send(getAt('a.test', '/', lines))
         .closed();
     const forwarded = `${as()}X-Forwarded-For: 2001:db8::7\r\n`;
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { describe, expect, it } from 'vitest';
 import { LOOPBACK, addressList } from '../../../../runtime/edge/origin.ts';
 import { needs } from '../../../support/needs.ts';
-import { RawClient, codeIn, getAt, startEdgeFor, statusesOf } from '../edge-world.ts';
+import { codeIn, getAt, startEdgeFor, statusesOf } from '../edge-world.ts';
 import { startPublic } from '../public-edge.ts';
 
 const HOST = 'a.test';
@@ -62,9 +62,8 @@ describe('the dashboard at a public address', needs('openssl'), () => {
     ['X-Forwarded-For: 192.0.2.1\r\n', 403],
   ])('is served behind a proxy only if the client used HTTPS: %j', async (fields, status) => {
     const trustedProxies = addressList(LOOPBACK);
-    await using world = await startPublic({ trustedProxies }, mirror, PAGE);
-    const client = new RawClient(world.localPort);
-    const reply = await client.send(getAt(HOST, '/x', fields)).closed();
+    await using world = await startEdgeFor(mirror, {}, PAGE, { trustedProxies });
+    const reply = await world.ask(getAt(HOST, '/x', fields));
     expect(statusesOf(reply)).toEqual([status]);
     if (status === 403) expect(codeIn(reply)).toBe('MESH_ERR_EDGE_HTTPS_ONLY');
   });
@@ -73,7 +72,7 @@ describe('the dashboard at a public address', needs('openssl'), () => {
     const hosts = [{ host: 'new.test', path: '/' }];
     await using world = await startPublic({}, mirror, { ...PAGE, hosts });
     const reply = await world.ask(getAt('new.test'));
-    expect(codeIn(reply)).toBe('MESH_ERR_EDGE_HTTPS_ONLY');
+    expect(statusesOf(reply)).toEqual([308]);
     expect(reply).not.toContain('page http');
   });
 });

@@ -78,6 +78,7 @@ describe('the host of a request', () => {
   it.each([
     ['evil.example', '/app/x', 421, 'MESH_ERR_EDGE_HOST_UNKNOWN'],
     ['a.eu.shop.example', '/x', 421, 'MESH_ERR_EDGE_HOST_UNKNOWN'],
+    ['evil%2eexample,.shop.example', '/x', 421, 'MESH_ERR_EDGE_HOST_UNKNOWN'],
     ['app.localhost.evil.example', '/x', 421, 'MESH_ERR_EDGE_HOST_UNKNOWN'],
     ['other.localhost', '/x', 404, 'MESH_ERR_EDGE_APP_UNKNOWN'],
     ['all.example', '/apix', 404, 'MESH_ERR_EDGE_APP_UNKNOWN'],
@@ -87,6 +88,21 @@ describe('the host of a request', () => {
     const reply = await world.ask(getAt(host, path));
     expect(statusesOf(reply)).toEqual([status]);
     expect(codeIn(reply)).toBe(code);
+  });
+
+  it.each([
+    'X-Forwarded-For: 192.0.2.1',
+    'X-Forwarded-Proto: https',
+    'X-Real-IP: 192.0.2.1',
+    'Forwarded: for=192.0.2.1',
+    'CF-Connecting-IP: 192.0.2.1',
+    'Via: 1.1 front',
+  ])('must be claimed if the request has %s', async (line) => {
+    await using world = await startEdgeFor(mirror, {}, HOSTS);
+    const statusAt = async (host) =>
+      statusesOf(await world.ask(getAt(host, '/app/', `${line}\r\n`)))[0];
+    const hosts = ['shop.example', 'app.localhost', '127.0.0.1', 'machine', 'allowed.test'];
+    expect(await Promise.all(hosts.map(statusAt))).toEqual([200, 421, 421, 421, 421]);
   });
 
   it('is explained in the error if no app matches', async () => {
@@ -172,10 +188,6 @@ describe('a path that starts with an app name', () => {
 
   it('serves a browser behind a proxy that hides its host', async () => {
     await using world = await startEdgeFor(mirror);
-    const client = world
-      .client()
-      .send(navigate('127.0.0.1', '/app/x', 'X-Forwarded-For: 1.1.1.1\r\n'));
-    expect(statusesOf(await client.receives(/\}$/))).toEqual([200]);
     const proxied = navigate('127.0.0.1', '/app/x').replace('Connection: keep-alive\r\n', '');
     expect(statusesOf(await world.client().send(proxied).receives(/\}$/))).toEqual([200]);
   });
@@ -199,8 +211,9 @@ describe('the client information forwarded to an instance', () => {
     mirror(request, response.setHeader('Service-Worker-Allowed', '/front/app/'));
   const asked = async (trusted: readonly string[], fields: string, path = '/app/') => {
     const trustedProxies = addressList(trusted);
-    await using world = await startEdgeFor(serve, {}, { sessions: 'cookie' }, { trustedProxies });
-    return await world.ask(getAt('localhost', path, fields));
+    const settings = { sessions: 'cookie', hosts: [{ host: 'all.example', path: '/app' }] };
+    await using world = await startEdgeFor(serve, {}, settings, { trustedProxies });
+    return await world.ask(getAt('all.example', path, fields));
   };
 
   it('is set only by the edge if no proxy is trusted', async () => {
@@ -225,9 +238,19 @@ describe('the client information forwarded to an instance', () => {
     const reply = await asked([...LOOPBACK, '10.0.0.0/8'], FORWARDED);
     expect(reply).toContain(
       '"X-Forwarded-For","203.0.113.9","X-Forwarded-Proto","https",' +
-        '"X-Forwarded-Host","shop.test","X-Forwarded-Prefix","/front/app","x-forwarded-user","ann"',
+        '"X-Forwarded-Host","all.example","X-Forwarded-Prefix","/front/app","x-forwarded-user","ann"',
     );
     expect(reply).not.toContain('6.6.6.6');
+  });
+
+  it("has the proxy's scheme and the routing host, whatever else the proxy passes on", async () => {
+    const reply = await asked(
+      LOOPBACK,
+      'Forwarded: host=other.test;proto=https\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Ssl: on\r\n' +
+        'X-Forwarded-Scheme: https\r\nX-Forwarded-Server: other.test\r\nX-Forwarded-Port: 1\r\n',
+    );
+    expect(reply).toContain('"X-Forwarded-Proto","http","X-Forwarded-Host","all.example"');
+    expect(reply).not.toMatch(/other|https|ssl|port/);
   });
 
   it('applies a trusted prefix to cookie paths and Service-Worker-Allowed', async () => {
@@ -287,12 +310,14 @@ describe('readProxyHeader', () => {
     expect(readProxyHeader(Buffer.from(text, 'latin1'))).toBe('none');
   });
 
-  it("gives the edge the client's address", async () => {
+  it("gives the edge the client's address, and only the claimed hosts", async () => {
     const options = { trustedProxies: addressList(LOOPBACK), proxyProtocol: true };
-    await using world = await startEdgeFor(mirror, {}, {}, options);
-    const asked = getAt('localhost', '/app/', 'X-Forwarded-For: 6.6.6.6\r\n');
-    const reply = await world.ask(`PROXY TCP4 203.0.113.9 10.0.0.1 5 80\r\n${asked}`);
+    await using world = await startEdgeFor(mirror, {}, HOSTS, options);
+    const header = 'PROXY TCP4 203.0.113.9 10.0.0.1 5 80\r\n';
+    const asked = getAt('shop.example', '/', 'X-Forwarded-For: 6.6.6.6\r\n');
+    const reply = await world.ask(header + asked);
     expect(reply).toContain('"X-Forwarded-For","203.0.113.9"');
+    expect(statusesOf(await world.ask(header + getAt('app.localhost')))).toEqual([421]);
     expect(codeIn(await world.ask(asked))).toBe('MESH_ERR_EDGE_HEAD_MALFORMED');
   });
 });

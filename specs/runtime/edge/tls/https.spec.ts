@@ -93,9 +93,32 @@ describe('a public address of the edge', needs('openssl'), () => {
     expect(reply).toMatch(/\r\nLocation: https:\/\/a\.test(:\d+)?\/x\?y=1\r\n/);
   });
 
+  const SECURE = { host: 'c.example', path: '/' };
+  const PLAIN = { host: 'd.example', path: '/', scheme: 'http' };
+  it.each([
+    ['c.example', { hosts: [SECURE, PLAIN] }, 'https://c.example'],
+    ['d.example', { hosts: [SECURE, PLAIN] }, undefined],
+    ['www.d.example', { hosts: [PLAIN] }, 'http://d.example'],
+    ['d.example', { hosts: [SECURE, PLAIN], redirectToFirstHost: true }, 'https://c.example'],
+    ['c.example', { hosts: [PLAIN, SECURE], redirectToFirstHost: true }, 'http://d.example'],
+  ])('sends %s, which has no certificate, with %j to %s', async (host, settings, origin) => {
+    await using world = await startPublic({}, undefined, settings);
+    const reply = await world.ask(getAt(host));
+    expect(statusesOf(reply)).toEqual([origin ? 308 : 200]);
+    expect(/Location: (\w+:\/\/[\w.]+)/.exec(reply)?.[1]).toBe(origin);
+    expect(world.routes.claimedHosts()).not.toContain(PLAIN.host);
+  });
+
   it('rejects local and unknown host names', async () => {
     await using world = await startPublic();
-    for (const host of ['localhost', 'app.localhost', '127.0.0.1', 'app', 'c.example'])
+    for (const host of [
+      'localhost',
+      'app.localhost',
+      '127.0.0.1',
+      'app',
+      'c.example',
+      'allowed.test',
+    ])
       expect(codeIn(await world.ask(getAt(host, '/app/')))).toBe('MESH_ERR_EDGE_HOST_UNKNOWN');
   });
 
@@ -259,7 +282,7 @@ describe('a certificate', needs('openssl'), () => {
       'expired on',
     ];
     expect(warnings).toEqual(causes.map((cause) => expect.stringContaining(cause)));
-    expect(https?.certificates.covers('old.test')).toBe(true);
+    expect(https?.certificates.expiryOf('old.test')).toBeDefined();
     expect(https?.certificateOf('old.test').problem).toMatch(/has expired/);
     expect(https?.certificateOf('cut.test').problem).toMatch(/cut\.pem.*damaged/);
     expect(() => checkCertificateFiles(files)).toThrow(

@@ -38,31 +38,3 @@ it('a gate opens only for a deployment that says so', async () => {
   await deployWith({ basicAuth: false });
   expect(await statusFor('bob')).toBe(200);
 });
-
-it.each([
-  [{}, 403],
-  [{ processes: 2 }, 403],
-  [{ trustedProxies: ['127.0.0.1'] }, 200],
-])('allowFrom with the edge settings %j gives conflicting headers %i', async (edge, status) => {
-  await using world = await meshWorld();
-  const mesh = await world.start({ nodes: 1, edge });
-  const run = async (version: string, allowFrom) => {
-    const digest = await world.spore({ version, manifest: { edge: { allowFrom } } });
-    const plan = await mesh.run({ app: 'hello', digest });
-    await deploymentOf(mesh, 'hello', plan.generation);
-    return plan.warnings;
-  };
-  // Each request has its own connection, so that every process of the edge gets some.
-  const statusesFor = async (realIp: string) => {
-    const headers = { 'x-forwarded-for': '10.1.1.1', 'x-real-ip': realIp };
-    const ask = () => fetch(`${mesh.edgeUrl}/hello/health`, { headers });
-    const responses = await Promise.all(Array.from({ length: 40 }, ask));
-    return [...new Set(responses.map((response) => response.status))];
-  };
-  const warnings = status === 403 ? [expect.stringContaining('trusted_proxies')] : undefined;
-
-  expect(await run('1.0.0', ['10.0.0.0/8'])).toEqual(warnings);
-  expect(await statusesFor('198.51.100.9')).toEqual([status]);
-  expect(await statusesFor('10.1.1.1')).toEqual([200]);
-  expect(await run('1.0.1', false)).toBeUndefined();
-});

@@ -19,13 +19,14 @@ describe('hostsOf', () => {
     ],
     ['*.münchen.test', '/.well-known', [{ host: '*.xn--mnchen-3ya.test', path: '/.well-known' }]],
     ['a.test,A.test.', undefined, [{ host: 'a.test', path: '/' }]],
+    ['ui=http://a.test', undefined, [{ port: 'ui', scheme: 'http', host: 'a.test', path: '/' }]],
     ['none', undefined, []],
   ])('accepts --host %s --path %s', async (host, path, claims) => {
     expect(await claimed(host, path)).toEqual(claims);
   });
 
   it.each([
-    ['http://a.test', '/', '--host "http://a.test"'],
+    ['ftp://a.test', '/', '--host "ftp://a.test"'],
     ['a.test:80', '/', '--host "a.test:80"'],
     ['a.test/api', undefined, '--host "a.test/api"'],
     ['a.test?b', undefined, '--host "a.test?b"'],

@@ -29,9 +29,16 @@ describe('changedSettings', () => {
     );
   });
 
-  it('closes all public ports behind another web server', () => {
+  it('closes all public ports behind another web server, and trusts it', () => {
     const before = 'listen = [":80", ":443"]\nacme_email = "a@example.com"\nport = 9000\n';
-    expect(changedSettings(before, { values: {}, isBehindProxy: true })).toBe('port = 9000\n');
+    expect(changedSettings(before, { values: {}, isBehindProxy: true })).toBe(
+      'port = 9000\ntrusted_proxies = "127.0.0.1, ::1"\n',
+    );
+  });
+
+  it("keeps the user's own trusted proxies behind another web server", () => {
+    const before = 'port = 9000\ntrusted_proxies = ["127.0.0.1", "10.0.0.9"]\n';
+    expect(changedSettings(before, { values: {}, isBehindProxy: true })).toBe(before);
   });
 
   it.each(['colour = 1\n', 'port = \n'])('refuses to change %j', (before) => {
