@@ -11,12 +11,13 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { SECRET, withoutPasswords } from '../../../machines/kernel/secrets.ts';
 import { BY_RENEWAL } from '../../../machines/workload/certificate-rules.ts';
 import { formatDeployer, formatCommit } from '../../../machines/workload/changes.ts';
-import type {
-  Deployment,
-  Origin,
-  Plan,
-  Reason,
-  SlotReport,
+import {
+  secureHosts,
+  type Deployment,
+  type Origin,
+  type Plan,
+  type Reason,
+  type SlotReport,
 } from '../../../machines/workload/plan.ts';
 import type { Https } from '../../edge/tls/https.ts';
 import { exitsOf, phraseOf } from '../../dashboard/views/workloads-view.ts';
@@ -423,7 +424,7 @@ export class Observer {
     if (https !== undefined) {
       if (pageHost !== undefined) this.#checkHost(found, https, sender, pageHost, null);
       for (const { app, hosts = [], intent } of this.#plans)
-        for (const host of intent === 'run' ? new Set(hosts.map((claim) => claim.host)) : [])
+        for (const host of intent === 'run' ? secureHosts(hosts) : [])
           this.#checkHost(found, https, sender, host, app);
     }
     const leftMs = Date.parse(servers?.identity.certificate.validTo ?? '') - clock.now();
@@ -465,7 +466,7 @@ export class Observer {
     app: string | null,
   ) {
     const key = `certificate ${host}`;
-    const { problem, validUntil, nextTryAt } = https.certificateOf(host);
+    const { problem, validUntil } = https.certificateOf(host);
     const why = problem === null ? '' : `: ${problem}`;
     const command = app === null ? 'mesh doctor' : `mesh status ${app}`;
     // Servers share certificate requests and so fail together. If the sending server sees the same
@@ -474,9 +475,8 @@ export class Observer {
     const isShared = alike.some((other) => sender === other || sender === this.#parts.server);
     const about = { key, kind: 'certificate', app, command, isShared } as const;
     if (validUntil === null) {
-      // No scheduled retry means that no certificate was requested. Such a host may be served
-      // without TLS.
-      if (nextTryAt === null) unsure.add(key);
+      // The first request is still under way.
+      if (problem === null) unsure.add(key);
       else problems.push({ ...about, text: `There is no certificate for ${host}${why}` });
       return;
     }

@@ -8,7 +8,13 @@ import type { InstanceRecord } from '../../../machines/workload/instance-record.
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { nextRunMs, scheduleOf } from '../../workload/schedule.ts';
 import { stateText } from '../../../supervisor/describe.ts';
-import type { Deployment, Endpoint, Plan, SlotReport } from '../../../machines/workload/plan.ts';
+import {
+  secureHosts,
+  type Deployment,
+  type Endpoint,
+  type Plan,
+  type SlotReport,
+} from '../../../machines/workload/plan.ts';
 import { formatLost, formatRequest } from '../../../machines/workload/requests.ts';
 import type { HostCertificate } from '../../edge/tls/acme.ts';
 import type { Https } from '../../edge/tls/https.ts';
@@ -364,7 +370,7 @@ function withoutSecrets({ logSecrets }: MeshParts, deployment: Deployment): Depl
 }
 
 const certificatesOf = (https: Https, { hosts = [] }: Plan): readonly HostCertificate[] =>
-  [...new Set(hosts.map(({ host }) => host))].map((host) => https.certificateOf(host));
+  secureHosts(hosts).map((host) => https.certificateOf(host));
 
 /** The progress of a generation's deployment, or null if it is not in the history. */
 export async function progressOf(

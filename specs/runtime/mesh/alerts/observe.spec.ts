@@ -229,7 +229,7 @@ describe('Observer', () => {
       'c.test': { validUntil: until(10), problem: null, nextTryAt: null },
       'd.test': { validUntil: until(60), problem: null, nextTryAt: null },
       'mesh.test': { validUntil: until(-1), problem: 'no such name', nextTryAt: until(1) },
-      // Nobody has asked for one.
+      // Its visitors are redirected to HTTPS, although nobody has asked for a certificate.
       'e.test': { validUntil: null, problem: 'no file is for this host', nextTryAt: null },
     };
     at.parts.pageHost = 'mesh.test';
@@ -242,6 +242,7 @@ describe('Observer', () => {
       'There is no certificate for a.test: no such name',
       'The certificate of b.test expires in 25 days and was not renewed: no such name',
       'The certificate of c.test expires in 10 days and was not renewed',
+      'There is no certificate for e.test: no file is for this host',
     ]);
   });
 
