@@ -8,7 +8,7 @@ import { CodedError } from '../../machines/kernel/coded-error.ts';
 import { pasteHintFor } from '../../machines/kernel/pasted.ts';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { nearest } from '../../machines/kernel/did-you-mean.ts';
-import { STRATEGIES, type HostClaim } from '../../machines/workload/plan.ts';
+import { STRATEGIES, claimText, type HostClaim } from '../../machines/workload/plan.ts';
 import { APP_INSTANCES_MAX } from '../mesh/control/operations.ts';
 import { savedText } from '../system/saved-text.ts';
 import { hostClaimSchema, nameSchema, variables } from '../workload/fabric/arguments.schema.ts';
@@ -35,21 +35,24 @@ export const OUTSIDE_PACKAGE = (
   'env secrets secretsFrom initialSecrets'
 ).split(' ');
 
-export const formatHostClaim = ({ host, path, port }: HostClaim): string =>
-  (port === undefined ? '' : `${port}=`) + (path === '/' ? host : host + path);
+export const formatHostClaim = (claim: HostClaim): string =>
+  (claim.port === undefined ? '' : `${claim.port}=`) + claimText(claim);
 
-/** Strips the `PORT=` prefix, leaving the host and path, which only one app can claim. */
-export const withoutPort = (text: string): string => text.replace(/^[^=/]*=/, '');
+const BEFORE_HOST = /^(?:([^=/]*)=)?(?:(http):\/\/)?/;
 
-/** Parses `shop.example.com`, `shop.example.com/api` or `console=admin.example.com`. */
+/** Strips `PORT=` and `http://`, leaving the host and path, which only one app can claim. */
+export const withoutPort = (text: string): string => text.replace(BEFORE_HOST, '');
+
+/** Parses `shop.example.com`, `http://shop.example.com/api` or `console=admin.example.com`. */
 export function parseHostClaim(text: string): HostClaim {
-  const port = /^([^=/]*)=/.exec(text)?.[1];
+  const [, port, scheme] = BEFORE_HOST.exec(text) ?? [];
   const [name = '', ...path] = withoutPort(text).replace(/\/$/, '').split('/');
   const host = /[\\?#]/.test(name) ? name : domainToASCII(name) || name;
   return {
     host: host.replace(/\.$/, ''),
     path: `/${path.join('/')}`,
     ...(port !== undefined && { port }),
+    ...(scheme !== undefined && { scheme: 'http' }),
   };
 }
 
