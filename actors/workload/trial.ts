@@ -1,6 +1,7 @@
 /**
  * An instance is on trial while its deployment can still be reverted. Its keyed actors then check
- * the release against the stored state, and leave the work to the previous release.
+ * the release against the stored state, and leave the work to the previous release. The mesh checks
+ * that it writes no database outside its volume.
  */
 import { pause } from '../../machines/kernel/clock.ts';
 import { isDeployedWith } from '../../machines/workload/changes.ts';
@@ -13,6 +14,8 @@ import type { WorkloadPorts } from './ports/instance.ts';
 
 /** Only instances on trial poll. The interval adds to the pause in which their actors move. */
 const REVIEW_MS = 200;
+/** A search of the instance's files costs more, so it is part of only every fifth review. */
+const REVIEWS_PER_SEARCH = 5;
 
 const isSame = (a: Revision | undefined, b: Revision): boolean =>
   a?.digest === b.digest && a.restart === b.restart;
@@ -81,11 +84,12 @@ export async function withTrial(
  * the instance's files, so a runtime that adopts the instance continues the trial.
  */
 export async function followTrial(
-  { fabric, actorFiles, clock, warn }: WorkloadPorts,
+  { fabric, files, actorFiles, clock, warn }: WorkloadPorts,
   { app, instance }: Pick<InstanceRecord, 'app' | 'instance'>,
   stop: () => Promise<void>,
   signal: AbortSignal,
 ): Promise<void> {
+  let reviews = 0;
   for (let isFailing = false; actorFiles && !signal.aborted; await pause(clock, REVIEW_MS, signal))
     try {
       const report = await actorFiles.report(instance);
@@ -94,6 +98,9 @@ export async function followTrial(
       const record = (await fabric.instances({ app })).find((one) => one.instance === instance);
       const [own] = await revisionsOf(fabric, app);
       if (record && isSame(own?.accepted, record)) return await actorFiles.endTrial(instance);
+      // The first health check has searched already, but a worker passes that as soon as it runs.
+      if (record?.role === 'active' && reviews++ % REVIEWS_PER_SEARCH === 1)
+        await files.checkTrial?.(record);
     } catch (error) {
       if (!isFailing && !signal.aborted) warn(`following the trial of ${instance}`, error);
       isFailing = true;

@@ -17,7 +17,7 @@ const PROBE_TEXTS = {
 
 export type ProbeCode = keyof typeof PROBE_TEXTS;
 
-/** Why an app's actors refused a release. `temporary`: it opens its journal outside a volume. The library of 0.6.0 reports `unkept` instead. */
+/** Why a release was refused. `temporary`: it opens a journal or another database outside a volume. The library of 0.6.0 reports `unkept` instead. */
 export const REFUSAL_CODES = ['misfits', 'stranded', 'orphans', 'unkept', 'temporary'] as const;
 export type RefusalCode = (typeof REFUSAL_CODES)[number];
 

@@ -182,6 +182,19 @@ const stopSignal = z.enum(['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2',
 export const STOP_SIGNALS = stopSignal.options;
 export type StopSignal = z.output<typeof stopSignal>;
 
+const ownPaths = z
+  .array(
+    z
+      .string()
+      .max(255)
+      .regex(
+        /^(?!\/)(?:(?!\.{1,2}(?:\/|$))[^\0/]+(?:\/|$))+$/,
+        'must be a relative path such as uploads or db/shop.sqlite',
+      ),
+  )
+  .min(1)
+  .max(32);
+
 /** Fields without a schema default. If the user omits one, it is absent from the built form too. */
 const optional = {
   /**
@@ -215,19 +228,9 @@ const optional = {
    * Paths in the app's directory that also persist across versions. Directories may end with a
    * slash.
    */
-  keep: z
-    .array(
-      z
-        .string()
-        .max(255)
-        .regex(
-          /^(?!\/)(?:(?!\.{1,2}(?:\/|$))[^\0/]+(?:\/|$))+$/,
-          'must be a relative path such as uploads or db/shop.sqlite',
-        ),
-    )
-    .min(1)
-    .max(32)
-    .exactOptional(),
+  keep: ownPaths.exactOptional(),
+  /** SQLite databases, or their directories, that the app can rebuild and that need no volume. */
+  cache: ownPaths.exactOptional(),
   /**
    * A command that backs up the running app. The files it writes to MESH_BACKUP_DIR become the
    * volume after a restore.

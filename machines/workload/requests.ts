@@ -242,3 +242,9 @@ export function formatRequest(request: RequestView): string {
     : WAITS[state](version);
   return `${state}: ${wait}${notes.length > 0 ? ` (${notes.join(', ')})` : ''}`;
 }
+
+/** Overrides the strategy of an app or a process if it is one of `apps`. */
+export const withStopFirst = <Wanted extends Pick<PlanRequest, 'app' | 'strategy'>>(
+  wanted: Wanted,
+  apps: readonly string[] = [],
+): Wanted => (apps.includes(wanted.app) ? { ...wanted, strategy: 'stop_first' } : wanted);

@@ -14,6 +14,8 @@ type Paths = Pick<HomePaths, 'instances'>;
 
 /** The app writes these files, so only this much of each is read. */
 const FILE_BYTES_MAX = 8_192;
+/** So many characters fit in that size, whatever their encoding. */
+const MESSAGE_LENGTH_MAX = 1_300;
 /** An app without a sandbox or a user of its own can replace a file with a link or a pipe. */
 const UNTRUSTED = constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
@@ -60,6 +62,21 @@ export const readAnnouncement = async (paths: Paths, app: string): Promise<Annou
 export const forgetAnnouncement = (paths: Paths, app: string): Promise<void> =>
   rm(folderOf(paths, app), { recursive: true, force: true });
 
+/** The mesh's own verdict is in a directory that the instance cannot change. */
+const refusalOf = (paths: Paths, instance: string): string =>
+  join(instanceFolder(paths, instance), 'refusal');
+
+/** Fails the trial of an instance that stores data outside its volume. */
+export const refuseTrial = (paths: Paths, instance: string, message: string): Promise<void> =>
+  writeFile(
+    refusalOf(paths, instance),
+    JSON.stringify({
+      state: 'refused',
+      finding: 'temporary',
+      message: message.slice(0, MESSAGE_LENGTH_MAX),
+    }),
+  );
+
 export function createActorFiles(paths: Paths): ActorFiles {
   const trialOf = (instance: string) => join(instanceFolder(paths, instance), 'trial/files/trial');
   return {
@@ -80,7 +97,9 @@ export function createActorFiles(paths: Paths): ActorFiles {
     },
     endTrial: (instance) => rm(trialOf(instance), { force: true }),
     async report(instance) {
-      const fields = await readFields(`${trialOf(instance)}.report`);
+      const fields =
+        (await readFields(refusalOf(paths, instance))) ??
+        (await readFields(`${trialOf(instance)}.report`));
       const message = plainText(fields?.['message'] ?? '');
       const finding = REFUSAL_CODES.find((code) => code === fields?.['finding']);
       if (fields?.['state'] === 'refused') return { refusal: message, ...(finding && { finding }) };

@@ -8,7 +8,6 @@ import { expect, it } from 'vitest';
 import { connectControl } from '../../runtime/mesh/control/client.ts';
 import { mesh } from '../support/mesh/command.ts';
 import { openLab } from '../support/mesh/lab.ts';
-import { deploymentOf } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
 import { put } from '../support/scratch.ts';
 import { eventually } from '../support/until.ts';
@@ -19,11 +18,14 @@ require('http').createServer((q, r) => {
   r.end(fs.readFileSync(file));
 }).listen(process.env.PORT, '127.0.0.1');`;
 
-/** It locks its database as the actor library does. */
-const TILL = `const db = new (require('node:sqlite').DatabaseSync)('till.db');
-db.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS sales (x)');
+/** It creates its database at the first sale, and locks it as the actor library does. */
+const TILL = `let db;
 require('http').createServer((q, r) => {
-  if (q.url.endsWith('?sell')) db.exec('INSERT INTO sales VALUES (1)');
+  const isSale = q.url.endsWith('?sell');
+  if (!isSale && !require('fs').existsSync('till.db')) return r.end();
+  db ??= new (require('node:sqlite').DatabaseSync)('till.db');
+  db.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS sales (x)');
+  if (isSale) db.exec('INSERT INTO sales VALUES (1)');
   r.end(db.prepare('SELECT * FROM sales').all().length + ' on ' + process.env.MESH_NODE);
 }).listen(process.env.PORT, '127.0.0.1');`;
 
@@ -71,9 +73,9 @@ it(
     alpha.mesh('run', 'till', till);
     const sold = alpha.get('/till/?sell');
     const other = sold === '1 on alpha' ? beta : alpha;
-    expect((await deploymentOf(connectControl(other.home), 'till', 1)).warning).toContain(
-      'till.db',
-    );
+    put(till, { 'new-version': '' });
+    expect(() => other.mesh('run', 'till', till)).toThrow('"keep": ["till.db"]');
+    other.mesh('restart', 'till');
     put(till, { 'mesh.json': JSON.stringify({ ...plain, data: true, keep: ['till.db'] }) });
     other.mesh('run', 'till', till);
     expect(other.get('/till/')).toBe(sold);

@@ -128,7 +128,8 @@ export interface Fabric {
   configureIf(
     app: string,
     change: ConfigurationChange,
-    condition: Condition,
+    /** `stopFirst` lists the app or the processes whose strategy becomes `stop_first`. */
+    condition: Condition & { readonly stopFirst?: readonly string[] },
   ): Promise<Plan | null | NotAdmitted>;
 
   /** Oldest first. The rules are in `machines/workload/requests.ts`. */

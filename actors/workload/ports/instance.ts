@@ -14,6 +14,8 @@ import type { Fabric } from './fabric.ts';
 import type { HealthProbe, LogFiles, OwnPorts, PortPicker, Processes } from './process.ts';
 import type { Supervision } from './supervision.ts';
 
+export type TriedInstance = Pick<InstanceRecord, 'app' | 'instance' | 'digest' | 'restart'>;
+
 /** Provides an instance with its spore's verified files in a private directory. */
 export interface SporeFiles {
   /**
@@ -34,6 +36,11 @@ export interface SporeFiles {
    * determines the socket path.
    */
   settings(digest: Digest, instance?: string): Promise<LaunchSettings>;
+  /**
+   * If the instance of a new version has written a database outside its volume, `ActorFiles.report`
+   * has a refusal afterwards.
+   */
+  checkTrial?(instance: TriedInstance): Promise<void>;
   /** Removes the instance's folder. Idempotent. `app` avoids a search through all instances. */
   discard(instance: string, app?: string): Promise<void>;
 }

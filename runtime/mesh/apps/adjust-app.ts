@@ -56,11 +56,11 @@ async function checkSettings(
   return {
     isUnconditional: remove.length === 0,
     async rescue() {
-      const { warnings } = await rescueDatabases(mesh, app);
+      const { warnings, stopFirst } = await rescueDatabases(mesh, app);
       return {
         async publish(condition) {
           await authorizeChange(mesh, { app, ...(origin && { origin }) });
-          const next = await fabric.configureIf(app, change, condition);
+          const next = await fabric.configureIf(app, change, { ...condition, stopFirst });
           if (next === null || typeof next === 'string') return next;
           return { ...next, ...(warnings.length > 0 && { warnings }) };
         },

@@ -1,7 +1,6 @@
 /** Reports the progress of a deployment until the outcome of its change is known. */
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';
 import { isDeployedWith } from '../../../machines/workload/changes.ts';
-import type { Deployment } from '../../../machines/workload/plan.ts';
 import type { RequestKind } from '../../../machines/workload/requests.ts';
 import {
   carrierOf,
@@ -11,7 +10,6 @@ import {
 } from '../../../machines/workload/unfinished.ts';
 import type { MeshParts } from '../compose.ts';
 import type { DeploymentProgress } from '../control/mesh-control.ts';
-import { journalWarnings } from '../data/rescue.ts';
 import { progressOf, viewOf } from './mesh-view.ts';
 import { processesOf } from './processes.ts';
 
@@ -117,23 +115,16 @@ async function progressWith(
   };
 }
 
+/** Adds the warning from the release check of the deployment's instances on this server. */
 async function withWarning(
-  mesh: MeshParts,
+  { fabric, ports }: MeshParts,
   progress: DeploymentProgress,
 ): Promise<DeploymentProgress> {
-  const warnings = [
-    ...(await releaseWarnings(mesh, progress.deployment)),
-    ...(await journalWarnings(mesh, progress.deployment.app)),
-  ];
-  return warnings.length > 0 ? { ...progress, warning: warnings.join('\n') } : progress;
-}
-
-/** The warning from the release check of the deployment's instances on this server. */
-async function releaseWarnings({ fabric, ports }: MeshParts, { app, generation }: Deployment) {
+  const { app, generation } = progress.deployment;
   for (const one of await fabric.instances({ app })) {
     const report =
       one.generation === generation ? await ports.actorFiles?.report(one.instance) : null;
-    if (report?.warning) return [report.warning];
+    if (report?.warning) return { ...progress, warning: report.warning };
   }
-  return [];
+  return progress;
 }

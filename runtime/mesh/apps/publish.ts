@@ -13,7 +13,12 @@ import type {
   ProcessRequest,
 } from '../../../machines/workload/plan.ts';
 import { manifestFor } from '../../../machines/workload/related-apps.ts';
-import { adjustedFor, claimOf, rangeName } from '../../../machines/workload/requests.ts';
+import {
+  adjustedFor,
+  claimOf,
+  rangeName,
+  withStopFirst,
+} from '../../../machines/workload/requests.ts';
 import { wasReleased } from '../../../machines/workload/unfinished.ts';
 import { watchAccess } from '../access/revocation.ts';
 import { refuseDowngrade } from '../certificates/certificate-control.ts';
@@ -154,11 +159,11 @@ async function check(
       rescued.carriedOn ?? (manifest.data === true ? await serverForVolume(mesh) : undefined);
     const { cpu_milli: cpuMilli, memory_mb: memoryMb } = manifest.nutrients;
     const next: PlanRequest = {
-      ...request,
+      ...withStopFirst(request, rescued.stopFirst),
       ...(isCarrying && { strategy: 'stop_first' }),
       ties,
       ...(request.gate && { gate: gateToStore(request.gate, manifest.edge) }),
-      ...(others && { processes }),
+      ...(others && { processes: processes.map((one) => withStopFirst(one, rescued.stopFirst)) }),
       ...(dataOn && { dataOn }),
       version: manifest.version,
       nutrients: { cpuMilli, memoryMb },

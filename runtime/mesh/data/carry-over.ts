@@ -11,7 +11,6 @@ import { nameOneOff, runOneOff, type OneOff } from '../../../actors/workload/app
 import type { SporeFiles } from '../../../actors/workload/ports/instance.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
-import { manifestFor } from '../../../machines/workload/related-apps.ts';
 import { claimOf } from '../../../machines/workload/requests.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { instanceFolder } from '../../system/home.ts';
@@ -19,11 +18,12 @@ import { dataError } from '../../workload/data/errors.ts';
 import { processesOf } from '../apps/processes.ts';
 import type { MeshParts } from '../compose.ts';
 import { release } from '../jobs/one-offs.ts';
-import { manifestOf } from './data-guards.ts';
+import { manifestOfInstance } from './data-guards.ts';
 import type { CarryRequest, Source } from './guarded-files.types.ts';
 import {
   hasDatabase,
   heldFolder,
+  isListed,
   removeDatabase,
   transferDatabase,
   workingDirectory,
@@ -43,9 +43,6 @@ interface Progress {
   releaseOf: Digest | null;
   moves: Move[];
 }
-
-export const isKept = (keep: readonly string[] | undefined, path: string): boolean =>
-  keep?.some((kept) => `${path}/`.startsWith(join(kept, '/'))) === true;
 
 /** The moves of an app and its Procfile processes. Calls that change them must not overlap. */
 export class CarryOver {
@@ -185,25 +182,29 @@ export class CarryOver {
   }
 
   async #inbound(record: InstanceRecord): Promise<Move[]> {
-    const keep = (await this.#manifest(record))?.keep;
-    return this.#progress.moves.filter(({ step, path }) => step !== 'moved' && isKept(keep, path));
+    const keep = (await manifestOfInstance(this.#mesh, record))?.keep;
+    return this.#progress.moves.filter(
+      ({ step, path }) => step !== 'moved' && isListed(keep, path),
+    );
   }
 
   /** An instance that keeps serving beside `record` also keeps its database. */
   async #outbound(record: InstanceRecord): Promise<Move[]> {
-    const keep = (await this.#manifest(record))?.keep;
+    const keep = (await manifestOfInstance(this.#mesh, record))?.keep;
     const serving = (await this.#mesh.fabric.instances({ app: record.app }))
       .filter(({ role }) => role === 'active')
       .map(({ instance }) => instance);
     return this.#progress.moves.filter(
       ({ app, instance, path }) =>
-        app === record.app && !isKept(keep, path) && !serving.includes(instance),
+        app === record.app && !isListed(keep, path) && !serving.includes(instance),
     );
   }
 
   async #usesVolume(record: InstanceRecord, { path }: Move): Promise<boolean> {
     const { partOf = record.app } = await this.#mesh.fabric.ties(record.app, record.restart);
-    return partOf === this.#app && isKept((await this.#manifest(record))?.keep, path);
+    return (
+      partOf === this.#app && isListed((await manifestOfInstance(this.#mesh, record))?.keep, path)
+    );
   }
 
   /** Any command fills the kept directories from the package, but only while they do not exist. */
@@ -214,11 +215,6 @@ export class CarryOver {
     throw dataError('MESH_ERR_DATA_COPY', `Creating the "keep" paths of ${record.app} failed.`, {
       hint: `See the cause with: mesh logs ${record.app}`,
     });
-  }
-
-  async #manifest({ app, digest, restart }: InstanceRecord) {
-    const packed = await manifestOf(this.#mesh, digest);
-    return packed && manifestFor(app, packed, await this.#mesh.fabric.ties(app, restart));
   }
 
   async #isOccupied(move: Move): Promise<boolean> {

@@ -5,7 +5,7 @@ import type { Digest } from '../../../machines/kernel/ids.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import { hasPassword } from '../../../machines/workload/image.schema.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
-import { REMOVED_SERVER } from '../../../machines/workload/plan.ts';
+import { REMOVED_SERVER, type Revision } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
 import { dataNameOf, manifestFor } from '../../../machines/workload/related-apps.ts';
 import { missingData, dataError } from '../../workload/data/errors.ts';
@@ -24,6 +24,19 @@ export const manifestOf = (
     if (isPackageMissing(error) || codeOf(error)?.startsWith('MESH_ERR_REPO_')) return undefined;
     throw error;
   });
+
+/** The manifest as it applies to an instance, which may run one process of the package. */
+export async function manifestOfInstance(
+  mesh: MeshParts,
+  { app, digest, restart }: Revision & { readonly app: string },
+): Promise<SporeManifest | undefined> {
+  const packed = await manifestOf(mesh, digest);
+  return packed && manifestFor(app, packed, await mesh.fabric.ties(app, restart));
+}
+
+/** False for a restart, a change of variables and a rollback. */
+export const isNewVersion = async ({ fabric }: MeshParts, app: string, digest: Digest) =>
+  !(await fabric.history(app)).some((one) => one.digest === digest && one.outcome === 'succeeded');
 
 /**
  * Throws MESH_ERR_DATA_MISSING if this version would start without the data that the app had

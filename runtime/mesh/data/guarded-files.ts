@@ -1,30 +1,37 @@
 /**
- * Guards the stray databases in this server's instance directories. When an instance that has such
- * a database exits, its directory is held instead of deleted. A held directory is deleted
- * only after a successful copy.
+ * Guards the stray databases in this server's instance directories. A new version that writes one is
+ * refused. When an older instance that has one exits, its directory is held instead of deleted, and
+ * the next instance inherits the database. A held directory is deleted only after a successful copy.
  */
 import { existsSync } from 'node:fs';
 import { readdir, rename, writeFile } from 'node:fs/promises';
-import type { SporeFiles } from '../../../actors/workload/ports/instance.ts';
+import type { SporeFiles, TriedInstance } from '../../../actors/workload/ports/instance.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { serializeByKey } from '../../../machines/kernel/serialize.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { Plan, Revision } from '../../../machines/workload/plan.ts';
 import { instanceFolder } from '../../system/home.ts';
+import { refuseTrial } from '../../workload/actor-files.fs.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import type { MeshParts } from '../compose.ts';
 import { CarryOver } from './carry-over.ts';
-import { manifestOf } from './data-guards.ts';
+import { isNewVersion, manifestOf, manifestOfInstance } from './data-guards.ts';
 import type { CarryRequest, FileGuard, Rescue } from './guarded-files.types.ts';
 import {
   filesOf,
+  hasKnownDatabases,
   heldFiles,
   heldFolder,
+  howToPersist,
+  inheritDatabases,
+  isListed,
   likelyDatabases,
   rescueFiles,
+  stampOf,
   unplannedMarker,
+  writtenDatabases,
   type InstanceFiles,
 } from './stray-databases.ts';
 
@@ -45,6 +52,8 @@ export class GuardedFiles implements FileGuard {
   /** Keeps an app's directories in place while they are being copied. */
   readonly #copying = serializeByKey();
   readonly #oneOffs = new Set<string>();
+  /** For each instance on trial, the stamp of the files that were found to be unwritten. */
+  readonly #unwritten = new Map<string, string>();
   readonly #cleanUps = new Set<Promise<void>>();
 
   /** `parts` is first called when the mesh runs. */
@@ -57,6 +66,7 @@ export class GuardedFiles implements FileGuard {
     settings: (...request) => this.#files.settings(...request),
     unpack: async (...request) => this.#files.unpack?.(...request),
     prepare: (record, signal) => this.#prepare(record, signal),
+    checkTrial: (owner) => this.#checkTrial(owner),
     discard: (instance, app) => this.#discard(instance, app),
   };
 
@@ -71,11 +81,13 @@ export class GuardedFiles implements FileGuard {
         const isCurrent =
           record.role === 'active' ||
           carry.needs(record.instance) ||
+          (record.role === 'candidate' && hasKnownDatabases(filesOf(mesh, record))) ||
           (isIdle && (await this.#hasServed(record)));
         if (isCurrent) rescues.push(...(await this.#rescueRunning(record)));
       }
+      const awaitsHeir = isIdle || (rescues.length === 0 && !(await this.#isFullyServed(app)));
       for (const held of heldFiles(mesh, app))
-        rescues.push(...(await this.#rescue(held, isIdle || carry.needs(held.instance))));
+        rescues.push(...(await this.#rescue(held, awaitsHeir || carry.needs(held.instance))));
       return rescues;
     });
   }
@@ -90,7 +102,6 @@ export class GuardedFiles implements FileGuard {
       const files = { app, instance, process: null, folder: instanceFolder(mesh.paths, instance) };
       if ((await likelyDatabases(mesh, files)).length === 0) continue;
       await this.#hold(files, true);
-      void this.#cleanUp(app);
     }
   }
 
@@ -116,6 +127,11 @@ export class GuardedFiles implements FileGuard {
     if (isOneOff) this.#oneOffs.add(instance);
     else await this.#limitUnsavedExits(app);
 
+    const prepareFiles = async () => {
+      const files = await this.#files.prepare(record, signal);
+      if (!isOneOff) await this.#inherit(record);
+      return files;
+    };
     let prepared;
     // The deadline is the caller's.
     while (prepared === undefined && (await this.#carryOf(app)).isPending) {
@@ -123,15 +139,49 @@ export class GuardedFiles implements FileGuard {
         signal.throwIfAborted();
         if (!carry.isPending || (await carry.isBlocked(record, isOneOff))) return undefined;
         await carry.moveIn(record, this.#files, signal);
-        const files = await this.#files.prepare(record, signal);
+        const files = await prepareFiles();
         if (!isOneOff) await carry.moveBack(record);
         return files;
       });
       if (prepared === undefined) await pause(clock, EXIT_POLL_MS, signal);
     }
 
+    prepared ??= await prepareFiles();
     if (!isOneOff) void this.#cleanUp(app);
-    return prepared ?? this.#files.prepare(record, signal);
+    return prepared;
+  }
+
+  async #inherit(record: InstanceRecord): Promise<void> {
+    const mesh = this.#parts();
+    if (heldFiles(mesh, record.app).length === 0) return;
+    const { data, keep } = (await manifestOfInstance(mesh, record)) ?? {};
+    await this.#copying(record.app, async () => {
+      const [from] = heldFiles(mesh, record.app);
+      if (from && data !== false)
+        await inheritDatabases(mesh, { from, to: filesOf(mesh, record) }, keep);
+    });
+  }
+
+  async #checkTrial(owner: TriedInstance) {
+    const mesh = this.#parts();
+    const { app, instance, digest } = owner;
+    const { data, keep } = (await manifestOfInstance(mesh, owner)) ?? {};
+    if (data === false || !(await isNewVersion(mesh, app, digest))) return;
+
+    const folder = instanceFolder(mesh.paths, instance);
+    const places = await likelyDatabases(mesh, { app, instance, folder, process: null });
+    const stamp = places.map(({ root, paths }) => stampOf(root, paths)).join();
+    if (this.#unwritten.get(instance) === stamp) return;
+
+    for (const { root, isInHome, paths: likely } of places) {
+      // The instance's start script may not have replaced these with links yet.
+      const unkept = likely.filter((path) => isInHome || !isListed(keep, path));
+      const paths = unkept.length === 0 ? [] : await writtenDatabases(mesh, root, unkept);
+      if (paths.length === 0) continue;
+      const message = `${app} wrote the database ${paths.join(', ')} outside a volume, where the next deployment would delete it. ${howToPersist(paths, isInHome, keep)}`;
+      return refuseTrial(mesh.paths, instance, message);
+    }
+    this.#unwritten.set(instance, stamp);
   }
 
   async #discard(instance: string, app: string | undefined): Promise<void> {
@@ -144,9 +194,10 @@ export class GuardedFiles implements FileGuard {
       const plan = await mesh.fabric.plan(record.app);
       const isUnplanned = plan !== null && isSame(plan, record) && !isStopped(plan);
       await this.#hold(filesOf(mesh, record), isUnplanned);
-      // The deployment that starts a stopped app may add `keep`.
-      if (!isStopped(plan)) void this.#cleanUp(record.app);
+      // Otherwise the next instance cleans up, once it has the databases.
+      if (await this.#isFullyServed(record.app)) void this.#cleanUp(record.app);
     }
+    this.#unwritten.delete(instance);
     await this.#files.discard(instance);
   }
 
@@ -179,11 +230,19 @@ export class GuardedFiles implements FileGuard {
       return true;
 
     if ((await mesh.fabric.plan(record.app)) === null) return false;
+    const files = filesOf(mesh, record);
     return (
-      (await likelyDatabases(mesh, filesOf(mesh, record))).length > 0 &&
-      (await this.#hasServed(record)) &&
+      (await likelyDatabases(mesh, files)).length > 0 &&
+      (hasKnownDatabases(files) || (record.process !== null && (await this.#hasServed(record)))) &&
       (await this.#wantsCopies(record))
     );
+  }
+
+  /** Whether every slot has an instance, so that none will start in place of an exited one. */
+  async #isFullyServed(app: string): Promise<boolean> {
+    const { fabric } = this.#parts();
+    const slots = (await fabric.assignments(app)).length;
+    return slots > 0 && (await fabric.endpoints(app)).length >= slots;
   }
 
   /** Never rejects, so that the next instance need not wait for an archive. */

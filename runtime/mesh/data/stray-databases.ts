@@ -4,7 +4,15 @@
  * app's permissions.
  */
 import { randomBytes } from 'node:crypto';
-import { existsSync, readFileSync, readdirSync, realpathSync, type Dirent } from 'node:fs';
+import {
+  existsSync,
+  lstatSync,
+  readFileSync,
+  readdirSync,
+  realpathSync,
+  statSync,
+  type Dirent,
+} from 'node:fs';
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
@@ -22,6 +30,7 @@ import { membersOf } from '../../workload/process/process-group.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import { APP_FOLDER } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
+import { manifestOf } from './data-guards.ts';
 import type { RescuedDatabases } from './guarded-files.types.ts';
 
 /**
@@ -29,8 +38,16 @@ import type { RescuedDatabases } from './guarded-files.types.ts';
  * top, and outside dependency directories.
  */
 const ENTRIES_MAX = 5_000;
-const PACKAGES = /^(?:node_modules|\.?venv|vendor|__pycache__|\.next|\.cache)$/;
-const DATABASE = /\.(?:db3?|sqlite3?)$/;
+const PACKAGES = /^(?:node_modules|\.?venv|vendor|__pycache__)$/;
+/** Tools and frameworks write these without the user's knowledge, and rebuild them. */
+const CACHES = [
+  /(?<![a-z])cache(?![a-z])/i,
+  /(?:^|\/)\.(?:astro|git|ipython|mozilla|next|npm|nuxt|nx|pki|pnpm-store|svelte-kit|turbo)(?:\/|$)/,
+  /(?:^|\/)celerybeat-schedule/,
+  // Nuxt Content loads it from the build at each start.
+  /(?:^|\/)(?:server|content)\/contents\.sqlite/,
+];
+const DATABASE = /(?:^|[./])(?:db3?|s3db|sqlite3?|database)$/i;
 const RESCUES_KEPT = 10;
 /** A command's younger copies are kept, because one deployment makes a copy for each instance. */
 const RESCUE_AGE_MS_MIN = 3_600_000;
@@ -39,10 +56,15 @@ const CRASH_LOOP_MS = 3_600_000;
 /** A deployment waits for the copy. */
 const COPY_TIMEOUT_MS = 300_000;
 
+type Home = Pick<MeshParts, 'paths'>;
+
 /** The directory of an instance, which may have exited. */
 export interface InstanceFiles extends Pick<InstanceRecord, 'app' | 'instance' | 'process'> {
   readonly folder: string;
 }
+
+export const isListed = (list: readonly string[] | undefined, path: string): boolean =>
+  list?.some((listed) => `${path}/`.startsWith(join(listed, '/'))) === true;
 
 export const workingDirectory = (folder: string): string =>
   join(folder, existsSync(join(folder, 'files')) ? 'files' : 'home');
@@ -59,17 +81,22 @@ export const heldFolder = ({ paths }: MeshParts, app: string, instance: string):
 /** This file exists if no command ended the instance, so that nobody was told about its copy. */
 export const unplannedMarker = (folder: string): string => join(folder, 'unplanned');
 
+const createdAtMs = (folder: string): number =>
+  statSync(folder, { throwIfNoEntry: false })?.birthtimeMs ?? 0;
+
+/** Newest first. */
 export function heldFiles(mesh: MeshParts, app: string): InstanceFiles[] {
   const { instances } = mesh.paths;
   const prefix = basename(heldFolder(mesh, app, ''));
   return (existsSync(instances) ? readdirSync(instances) : [])
     .filter((name) => name.startsWith(prefix))
     .map((name) => name.slice(prefix.length))
-    .map((instance) => ({ app, instance, process: null, folder: heldFolder(mesh, app, instance) }));
+    .map((instance) => ({ app, instance, process: null, folder: heldFolder(mesh, app, instance) }))
+    .toSorted((a, b) => createdAtMs(b.folder) - createdAtMs(a.folder));
 }
 
 /** If the mesh is killed, its next start removes this directory like that of an old instance. */
-const newStaging = ({ paths }: MeshParts): string =>
+const newStaging = ({ paths }: Home): string =>
   join(paths.instances, `rescue.${randomBytes(8).toString('hex')}`);
 
 const entriesIn = (folder: string): Promise<Dirent[]> =>
@@ -86,8 +113,10 @@ async function fileNames(root: string): Promise<ReadonlySet<string>> {
   for (const folder of folders)
     for (const entry of await entriesIn(join(root, folder))) {
       if (names.size + folders.length > ENTRIES_MAX) return names;
-      if (entry.isDirectory() && !PACKAGES.test(entry.name)) folders.push(join(folder, entry.name));
-      if (entry.isFile()) names.add(join(folder, entry.name));
+      const path = join(folder, entry.name);
+      if (CACHES.some((cache) => cache.test(path))) continue;
+      if (entry.isDirectory() && !PACKAGES.test(entry.name)) folders.push(path);
+      if (entry.isFile()) names.add(path);
     }
   return names;
 }
@@ -109,8 +138,12 @@ const readNotes = (root: string): Notes =>
 const writeNotes = (root: string, notes: Notes): Promise<void> =>
   writeFileAtomic(notesFile(root), JSON.stringify(notes));
 
+/** Whether the instance was given a database, or has been seen to have one. */
+export const hasKnownDatabases = ({ folder }: InstanceFiles): boolean =>
+  ['files', 'home'].some((root) => existsSync(notesFile(join(folder, root))));
+
 /** The announced journal, relative to `root`. Any instance of the app may have announced it. */
-async function announcedIn(mesh: MeshParts, app: string, root: string): Promise<string[]> {
+async function announcedIn(mesh: Home, app: string, root: string): Promise<string[]> {
   const { lastFile = '', file = lastFile } = await readAnnouncement(mesh.paths, app);
   const path = new RegExp(`/${app}-[0-9a-f]+/${basename(root)}/([^\0]+)$`).exec(file)?.[1];
   if (path === undefined || !existsSync(join(root, path))) return [];
@@ -120,7 +153,11 @@ async function announcedIn(mesh: MeshParts, app: string, root: string): Promise<
 }
 
 /** The files that may be databases, by directory, so that most deployments need no copier. */
-export async function likelyDatabases(mesh: MeshParts, { app, folder }: InstanceFiles) {
+export async function databasesIn(
+  mesh: Home,
+  { app, folder }: InstanceFiles,
+  cache?: readonly string[],
+) {
   const working = workingDirectory(folder);
   const places = [];
   for (const root of new Set([working, join(folder, 'home')])) {
@@ -131,25 +168,33 @@ export async function likelyDatabases(mesh: MeshParts, { app, folder }: Instance
     const journals = [...new Set([...locked, ...(await announcedIn(mesh, app, root))])];
 
     // Other databases in HOME are the caches of tools.
-    const isInHome = root !== working;
-    const others = isInHome
-      ? []
-      : [...open, ...names.values().filter((name) => DATABASE.test(name))];
-    const paths = [...new Set([...journals, ...others, ...readNotes(root).paths])];
-    if (paths.length > 0) places.push({ root, isInHome, paths, journals });
+    const others =
+      root === working ? [...open, ...names.values().filter((name) => DATABASE.test(name))] : [];
+    const found = new Set([...journals, ...others, ...readNotes(root).paths]);
+    const paths = [...found].filter((path) => !isListed(cache, path));
+
+    // A single program runs in HOME, so its `keep` refers to that.
+    const isInHome = basename(root) === 'home' && existsSync(join(folder, APP_FOLDER));
+    if (paths.length > 0) places.push({ root, isInHome, paths });
   }
   return places;
 }
 
-/** Finds the journals of a running instance, and remembers them for the time after its exit. */
-export async function noteJournals(mesh: MeshParts, files: InstanceFiles) {
-  const places = (await likelyDatabases(mesh, files)).filter(({ journals }) => journals.length > 0);
-  for (const { root, journals } of places)
-    if (!existsSync(notesFile(root))) await writeNotes(root, { paths: journals });
-  return places;
+/** Leaves out the caches that the app's newest version declares. */
+export async function likelyDatabases(mesh: MeshParts, files: InstanceFiles) {
+  const plan = await mesh.fabric.plan(files.app);
+  return databasesIn(mesh, files, plan ? (await manifestOf(mesh, plan.digest))?.cache : []);
 }
 
-async function writtenDatabases(mesh: MeshParts, root: string, paths: readonly string[]) {
+/** Changes when one of the files is written, so that a read-only database is compared only once. */
+export const stampOf = (root: string, paths: readonly string[]): string =>
+  paths
+    .flatMap((path) => [path, `${path}-wal`])
+    .map((path) => `${path} ${orNull(() => lstatSync(join(root, path)).ctimeMs)}`)
+    .join();
+
+/** Leaves out other files, and databases that equal those in the package. */
+export async function writtenDatabases(mesh: Home, root: string, paths: readonly string[]) {
   const packed = join(root, '..', APP_FOLDER);
   await using copier = await openCopier(
     {
@@ -293,4 +338,37 @@ export async function transferDatabase(
         cause,
       });
     });
+}
+
+/** Gives a prepared instance the databases of an exited one, except those that it keeps on its volume. */
+export async function inheritDatabases(
+  mesh: MeshParts,
+  { from, to }: { readonly from: InstanceFiles; readonly to: InstanceFiles },
+  keep: readonly string[] | undefined,
+): Promise<void> {
+  const inherited = new Map<string, string[]>();
+  for (const { root, isInHome, paths: likely } of await likelyDatabases(mesh, from)) {
+    const target = isInHome ? join(to.folder, 'home') : workingDirectory(to.folder);
+    const unkept = likely.filter((path) => isInHome || !isListed(keep, path));
+    // A container image has no such directory.
+    if (unkept.length === 0 || !existsSync(target)) continue;
+
+    const paths = await writtenDatabases(mesh, root, unkept);
+    for (const path of paths) await transferDatabase(mesh, path, { from: root, to: target });
+    if (paths.length > 0) inherited.set(target, paths);
+  }
+  // The notes come last, because they mark the copies as complete.
+  for (const [target, paths] of inherited) await writeNotes(target, { paths });
+}
+
+/** What to write in mesh.json about stray databases. */
+export function howToPersist(
+  paths: readonly string[],
+  isInHome: boolean,
+  keep: readonly string[] = [],
+): string {
+  const persist = isInHome
+    ? '"data": true, and open it in MESH_DATA_DIR'
+    : `"data": true, "keep": ${JSON.stringify([...keep, ...paths])}`;
+  return `To persist it, set in mesh.json: ${persist}. If it may be deleted, set: "cache": ${JSON.stringify(paths)}`;
 }

@@ -22,6 +22,7 @@ export const SQLITE_COMPANION = /-(?:wal|shm|journal)$/;
 const TICK_MS = { fine: 20, coarse: 2_000 };
 /** The offset of the header byte that is 2 in WAL mode. */
 const SQLITE_WRITE_VERSION = 18;
+const SQLITE_HEADER_BYTES = 100;
 const HOLES_BYTES_MIN = 1024 ** 2;
 const BLOCK_BYTES = 64 * 1024;
 
@@ -325,12 +326,14 @@ async function isDatabase(path: string | Buffer, mode?: 'wal'): Promise<boolean>
   return head.toString('latin1').startsWith(SQLITE_MAGIC);
 }
 
+/** Ignores the header, which changes when a reader sets the journal mode. */
 async function isSame(...paths: readonly [string, string]): Promise<boolean> {
   const [one, other] = await Promise.all(paths.map((path) => fs.lstat(path).catch(ignoreMissing)));
   if (!other?.isFile() || one?.size !== other.size) return false;
   const digests = paths.map(async (path) => {
     const hash = createHash('sha256');
-    for await (const chunk of (await openFile(path)).createReadStream({ end: other.size }))
+    const range = { start: Math.min(SQLITE_HEADER_BYTES, other.size), end: other.size };
+    for await (const chunk of (await openFile(path)).createReadStream(range))
       hash.update(chunk as Buffer);
     return hash.digest('hex');
   });

@@ -6,7 +6,8 @@ export const DATA_ERRORS = {
     hint: 'Mount the disk, or restore the data with `mesh restore --app APP` or `mesh data import APP FILE`.',
     explain:
       'The app was not started because its data is missing: the directory is gone, the server that stored it was removed, or ' +
-      'the new version does not set "data": true. If the data is lost for good, run `mesh data init APP` to start with an empty volume.',
+      'the new version does not set "data": true. If the data is lost for good, run `mesh data init APP` to start with an empty volume. ' +
+      'A new version is also refused if the app has a SQLite database outside its volume: list that file under "keep" or "cache" in mesh.json.',
   },
   MESH_ERR_DATA_COPY: {
     hint: 'Fix the cause given in the message, then try again.',

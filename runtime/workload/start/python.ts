@@ -82,13 +82,10 @@ export function fromPython(folder: string): Found | undefined {
       ...(migrates ? afterMigrating(command, args) : { command, args }),
       env: { ...env, ...(paths.length > 0 && { PYTHONPATH: paths.join(':') }) },
     },
-    notes: migrates ? [...notes, OWN_DATABASE] : notes,
+    notes,
     ...kindOf(main),
   };
 }
-
-const OWN_DATABASE =
-  'The SQLite file is temporary: each instance has its own and migrates it on startup. To keep it, set "data": true in mesh.json and store it in MESH_DATA_DIR.';
 
 /**
  * True if Django's only database is a SQLite file in the folder. That file is rarely in Git, and

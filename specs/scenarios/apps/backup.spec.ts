@@ -215,15 +215,28 @@ describe('the data of an app', () => {
       return world.run('run', 'shop', 'shop');
     };
     world.put('shop', {
-      'server.js': `const db = new (require('node:sqlite').DatabaseSync)('shop.db');
-db.exec('CREATE TABLE IF NOT EXISTS orders (x)');
-require('http').createServer((q, r) => {
+      'server.js': `require('http').createServer((q, r) => {
+  if (q.url === '/health') return r.end();
+  const db = new (require('node:sqlite').DatabaseSync)('shop.db');
+  db.exec('CREATE TABLE IF NOT EXISTS orders (x)');
   if (q.url === '/add') db.exec('INSERT INTO orders VALUES (1)');
   r.end(db.prepare('SELECT * FROM orders').all().length + ' orders');
+  db.close();
 }).listen(process.env.PORT, '127.0.0.1');`,
     });
-    await deploy({});
+    const keepLine = '"data": true, "keep": ["shop.db"]';
+    // The default health check makes the app create its database.
+    expect(await deploy({})).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringContaining(keepLine),
+    });
+    await deploy({ health: { path: '/health', stableMs: 20 } });
     expect(await world.ask('shop', '/add')).toBe('1 orders');
+    await world.run('restart', 'shop');
+    expect(await deploy({})).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringContaining(keepLine),
+    });
     const { stderr } = await deploy({ data: true, keep: ['shop.db'], backup: ['true'] });
     expect(stderr).toContain('wrote shop.db to its program directory');
     const [, file] = /A copy was saved to (\S+);/.exec(stderr) ?? expect.fail(stderr);
