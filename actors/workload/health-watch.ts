@@ -191,6 +191,7 @@ async function checkHealthCommand(
   watch: HealthWatch,
   signal: AbortSignal,
 ): Promise<StartProbe> {
+  await ports.files.checkTrial?.(watch.owner);
   const report = await ports.actorFiles?.report(watch.owner.instance);
   if (report?.isChecking || report?.refusal !== undefined)
     return { fact: { type: 'health.failed', message: 'checking its release' }, isLast: false };

@@ -25,7 +25,7 @@ const PROBLEMS_MAX = 100;
  * The mesh.json fields allowed in an app's table. They are validated with the rest of its manifest.
  */
 export const MANIFEST_FIELDS = (
-  'type port ports data dataName keep backup release schedule timeZone overlap stopSignal stopTimeoutMs ' +
+  'type port ports data dataName keep cache backup release schedule timeZone overlap stopSignal stopTimeoutMs ' +
   'jobTimeoutMs withoutMajority drainTimeoutMs health nutrients edge serve security identity onRenewal shmBytes mayExit'
 ).split(' ');
 
