@@ -11,7 +11,6 @@ import { systemClock } from '../../system/clock.system.ts';
 import { homePaths } from '../../system/home.ts';
 import { appAddress } from '../../workload/app-address.ts';
 import type { AppStatus, MeshAddresses } from '../../workload/mesh-status.ts';
-import { noteOpenPorts } from './open-ports.ts';
 import type { Output } from '../../library/commands/output/output.ts';
 
 /** Limits the delay caused by an unresponsive DNS server. */
@@ -36,7 +35,6 @@ export async function noteAddress(
     const warning = await dnsWarning(host);
     if (warning !== undefined) out.note(warning);
   }
-  await noteOpenPorts(out, status.instances);
 }
 
 /** Returns the lines that need no DNS lookup. */

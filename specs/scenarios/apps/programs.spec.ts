@@ -164,7 +164,6 @@ const { clients } = new (require('ws').WebSocketServer)({ server, path: '/ws' })
       });
     },
     answers: { '/': 'chat VERSION' },
-    note: 'chat listens on all interfaces',
     check: chat,
   },
   // Both listen on Unix sockets.
