@@ -20,7 +20,7 @@ const RUN = fields(
   'app min max strategy processes onlyData env variables restart anyName takesHosts rollbackTo',
   {
     budget: fields('maxInstances cpuMilli memoryMb'),
-    hosts: fields('host path port'),
+    hosts: fields('host path port scheme'),
     gate: fields('basicAuth allowFrom'),
     origin: ORIGIN,
   },

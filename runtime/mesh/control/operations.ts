@@ -287,6 +287,7 @@ export const MESH_API: SocketApi<MeshControl> = {
                   host: z.string(),
                   path: z.string(),
                   port: z.string().exactOptional(),
+                  scheme: z.literal('http').exactOptional(),
                 }),
               )
               .optional(),
