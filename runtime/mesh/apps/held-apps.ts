@@ -54,7 +54,8 @@ async function heldSinceFirstStart(parts: MeshParts, app: string): Promise<strin
   return last === undefined || last.outcome === 'stopped' ? undefined : held?.why;
 }
 
-async function assertFree(parts: MeshParts, { app, digest }: Version): Promise<void> {
+/** A command that replaces instances must call this first, because it may stop the running one before a start fails. */
+export async function assertFree(parts: MeshParts, { app, digest }: Version): Promise<void> {
   // The repository's own error follows when the files are prepared.
   const manifest = await parts.repo.manifest(digest).catch(() => undefined);
   const [lost] = manifest === undefined ? [] : lostVolumes(app, manifest);
@@ -68,11 +69,6 @@ const INSPECTS = /^-(?:exec|health|backup)-[\da-f]{8}$/;
 
 export const withHolds = (files: SporeFiles, parts: () => MeshParts): SporeFiles => ({
   ...files,
-  // This precedes the stop of an app's only instance.
-  async unpack(version, signal) {
-    await assertFree(parts(), version);
-    return files.unpack?.(version, signal);
-  },
   async prepare(record, signal) {
     const isInspecting = INSPECTS.test(record.instance.slice(record.app.length));
     if (!isInspecting) await assertFree(parts(), record);
