@@ -24,7 +24,7 @@ export function becomeOwner(home: string): void {
       'MESH_ERR_CLI_UNSAFE_FOLDER',
       `The mesh on this server belongs to root, and ${found}.`,
       {
-        hint: 'Log in as root, or ask root to grant your key access: mesh access add KEY.pub',
+        hint: 'Log in as root, or ask root to grant your key access: mesh access add KEY.pub --app APP',
       },
     );
   if (sudo === null || mesh === null)

@@ -6,7 +6,8 @@ export const ACCESS_ERRORS = {
     hint: 'List the commands you may run with `mesh --host USER@SERVER help`, or ask the administrator of this mesh.',
     explain:
       'The administrator granted this key access to specific apps with `mesh access add`. The command targets another ' +
-      'app, needs a higher role, or uses an option that affects more than the app. Nothing was changed.',
+      'app, needs a higher role, or uses an option that affects more than the app. A deployer of single apps is also ' +
+      'refused on a mesh that cannot isolate apps, because their app could read its keys. Nothing was changed.',
   },
   MESH_ERR_ACCESS_UNKNOWN: {
     hint: 'List all users with `mesh access ls`.',

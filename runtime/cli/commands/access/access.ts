@@ -18,7 +18,6 @@ import { ensureHome, homePaths } from '../../../system/home.ts';
 import { savedText } from '../../../system/saved-text.ts';
 import { readPublicKey } from '../../../workload/spore/keys.fs.ts';
 import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
-import { findSandbox } from '../../../workload/process/sandbox.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { appsSignedBy } from '../package/trust.ts';
 import { cliError } from '../../errors.ts';
@@ -32,6 +31,7 @@ import {
   replaceLines,
   type KeyLine,
 } from './authorized-keys.ts';
+import { assertIsolated, isLimitedDeployer, isolationOf } from './isolation.ts';
 import { serverAddress, findLogin, findProgram, type Login } from './login.ts';
 import { replicateAccess } from './replicate.ts';
 
@@ -149,6 +149,11 @@ function assertKeysUnused(
   }
 }
 
+/** Replacing a deployer's key or taking an app away must always be possible. */
+const isNewLimit = (known: User | undefined, updated: User): boolean =>
+  isLimitedDeployer(updated) &&
+  (known?.may !== 'deploy' || updated.apps?.some((app) => !known.apps?.includes(app)) === true);
+
 /**
  * Stores the user record that `decide` returns, and writes an authorized_keys line for each of its
  * keys.
@@ -159,13 +164,18 @@ async function saveUser(
   decide: (known: UserRecord | undefined) => UserRecord,
 ): Promise<UserRecord> {
   assertOwnsHome(home);
-  const [login, program] = await Promise.all([findLogin(), findProgram()]);
+  const [login, program, isolation] = await Promise.all([
+    findLogin(),
+    findProgram(),
+    isolationOf(home),
+  ]);
   let record: UserRecord | undefined;
   await changeUsers(
     home,
     (users) => {
       const known = users.find((one) => one.name === name);
       const updated = (record = decide(known));
+      if (isNewLimit(known, updated)) assertIsolated(updated, isolation);
       assertKeysUnused(updated, users, login, home);
       return known === undefined
         ? [...users, updated]
@@ -177,11 +187,6 @@ async function saveUser(
     },
   );
   for (const problem of login.problems) out.note(`warning: ${problem}`);
-  if (record?.may === 'deploy' && process.getuid?.() !== 0 && (await findSandbox()).bwrap === null)
-    out.note(
-      `warning: Apps run as ${login.user}, the same user as the mesh, so anyone who can deploy one app can modify all apps. ` +
-        'Install bubblewrap, or run the mesh as root.',
-    );
   return record as UserRecord;
 }
 
@@ -210,10 +215,12 @@ export const add: Run = async (invocation) => {
   const { args, options, home, out } = invocation;
   const { keys, signing, names } = await keysOf(args['file'] ?? '');
   const name = nameFor(text(options['name']), names);
-  const hosts = await hostsOf(invocation);
+  const [apps, hosts] = [appsOf(invocation), await hostsOf(invocation)];
+  if ((apps === undefined) !== (options['allApps'] === true))
+    throw cliError('MESH_ERR_CLI_USAGE', 'Specify either --app APP or --all-apps.');
   const permissions: User = {
     name,
-    apps: appsOf(invocation) ?? null,
+    apps: apps ?? null,
     may: options['look'] === true ? 'look' : 'deploy',
     ...(hosts && { hosts }),
   };

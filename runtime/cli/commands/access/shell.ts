@@ -15,6 +15,7 @@ import { exitCodeOf } from '../../exit-code.ts';
 import { serveGit } from '../git/hook.ts';
 import { Output } from '../../../library/commands/output/output.ts';
 import { ALLOWED, authorizeRequest, splitShellWords } from './allowed-commands.ts';
+import { assertIsolated, isLimitedDeployer, isolationOf } from './isolation.ts';
 
 /** Column of the summaries in the help. */
 const SUMMARY_COLUMN = 38;
@@ -40,6 +41,7 @@ export const run: Run = async ({ args, options, home, cli }) => {
       out.text(helpFor(user, cli));
       return;
     }
+    if (isLimitedDeployer(user)) assertIsolated(user, await isolationOf(home));
     for (const variable of REDIRECTING_VARIABLES) delete process.env[variable];
     Object.assign(process.env, asUser(user));
     // Make sure that a digest is never mistaken for a file in the home directory.

@@ -8,6 +8,7 @@ const PERMISSION_OPTIONS: readonly OptionSpec[] = [
     summary: 'app to grant access to; it does not have to exist yet',
     isList: true,
   },
+  { flags: '--all-apps', summary: 'grant access to all current and future apps' },
   { flags: '--look', summary: 'viewer role: read-only access to status, logs and history' },
   {
     flags: '--host <host>',
@@ -33,7 +34,7 @@ export const ACCESS_COMMANDS: readonly CommandSpec[] = [
     examples: [
       'mesh access add colleague.pub --app site',
       'mesh access add ci.pub --app site --app shop',
-      'curl https://github.com/alice.keys | mesh access add - --name alice --look',
+      'curl https://github.com/alice.keys | mesh access add - --name alice --look --all-apps',
     ],
     load: async () => (await import('./access.ts')).add,
   },
@@ -48,7 +49,6 @@ export const ACCESS_COMMANDS: readonly CommandSpec[] = [
     args: [USER],
     options: [
       ...PERMISSION_OPTIONS,
-      { flags: '--all-apps', summary: 'grant access to all current and future apps' },
       { flags: '--deploy', summary: 'deployer role: deploy and view apps' },
       {
         flags: '--key <file>',

@@ -2,7 +2,7 @@
  * `mesh access` as whoever runs a mesh types it.
  * @module-tag slow
  */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { EXIT } from '../../../../../runtime/cli/exit-code.ts';
@@ -10,6 +10,7 @@ import { readUsers } from '../../../../../runtime/mesh/access/users.ts';
 import { distrustSigners, trustSigner } from '../../../../../runtime/mesh/access/signers.ts';
 import { readPublicKey } from '../../../../../runtime/workload/spore/keys.fs.ts';
 import { createTrustStore } from '../../../../../runtime/workload/spore/trust.fs.ts';
+import { meshArgs } from '../../../../support/bundled.ts';
 import { mesh } from '../../../../support/mesh/command.ts';
 import { needs } from '../../../../support/needs.ts';
 import { scratchPerSpec } from '../../../../support/scratch-per-spec.ts';
@@ -66,12 +67,42 @@ describe('mesh access', needs('ssh-keygen'), () => {
       code: 'MESH_ERR_ACCESS_KNOWN',
       message: expect.stringMatching(/deploy.*site.*different key/),
     });
-    expect(await failure('add', 'deploy.pub')).toMatchObject({ code: 'MESH_ERR_ACCESS_KNOWN' });
-    expect(await failure('add', 'deploy.pub', '--name', 'two')).toMatchObject({
+    expect(await failure('add', 'deploy.pub', '--all-apps')).toMatchObject({
+      code: 'MESH_ERR_ACCESS_KNOWN',
+    });
+    expect(await failure('add', 'deploy.pub', '--name', 'two', '--all-apps')).toMatchObject({
       code: 'MESH_ERR_ACCESS_KEY_TAKEN',
       message: expect.stringMatching(/SHA256:\S+ .*deploy/),
     });
     expect(lines()).toBe(before);
+  });
+
+  it('refuses a deployer of single apps while apps cannot be isolated', needs('root'), async () => {
+    await access('add', keyOf('ann'), '--app', 'site', '--app', 'shop');
+    await access('add', keyOf('ben'), '--all-apps');
+    const [fingerprint] = /SHA256:[^" ]+/.exec(lines());
+    writeFileSync(folder.file('bwrap'), '#!/bin/sh\nexit 1', { mode: 0o755 });
+    const env = {
+      PATH: `${folder.path}:${process.env['PATH']}`,
+      MESH_HOME: home(),
+      MESH_AUTHORIZED_KEYS: folder.file('authorized_keys'),
+      SSH_ORIGINAL_COMMAND: 'mesh restart site --json',
+    };
+    // In this namespace, root has no other users for apps.
+    const codeOf = (...args) => {
+      const line = [
+        '--map-root-user',
+        process.execPath,
+        ...meshArgs(['access', ...args, '--json']),
+      ];
+      return JSON.parse(spawnSync('unshare', line, { cwd: folder.path, env }).stdout).error?.code;
+    };
+    const REFUSED = 'MESH_ERR_ACCESS_REFUSED';
+    expect(codeOf('add', keyOf('cem'), '--app', 'site')).toBe(REFUSED);
+    expect(codeOf('set', 'ben', '--app', 'site')).toBe(REFUSED);
+    expect(codeOf('shell', 'ann', fingerprint)).toBe(REFUSED);
+    expect(codeOf('set', 'ann', '--app', 'site', '--key', keyOf('new'))).toBeUndefined();
+    expect(codeOf('add', 'cem.pub', '--app', 'site', '--look')).toBeUndefined();
   });
 
   it('refuses a key that already has a shell', async () => {
@@ -85,7 +116,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
   });
 
   it('reports authorized_keys lines that are edited, missing or shadowed by an earlier line', async () => {
-    for (const name of ['ann', 'ben', 'cem', 'dan']) await access('add', keyOf(name));
+    for (const name of ['ann', 'ben', 'cem', 'dan']) await access('add', keyOf(name), '--all-apps');
     const [ann, ben, , dan] = lines().split('\n');
     const open = readFileSync(folder.file('dan.pub'), 'utf8');
     writeFileSync(
@@ -119,7 +150,9 @@ describe('mesh access', needs('ssh-keygen'), () => {
   it("does not trust a viewer's signing key, and revokes one that is already trusted", async () => {
     await mesh(['keygen', 'alice'], { cwd: folder.path });
     const trust = createTrustStore(folder.file('home/trust.json'));
-    expect(await access('add', 'alice.pub', '--look')).toMatchObject({ exitCode: EXIT.ok });
+    expect(await access('add', 'alice.pub', '--look', '--all-apps')).toMatchObject({
+      exitCode: EXIT.ok,
+    });
     expect(await trust.list()).toEqual([]);
     await trustSigner(home(), 'alice', readPublicKey(folder.file('alice.pub')).publicKey, null);
     expect(await trust.list()).toHaveLength(1);
@@ -163,7 +196,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     expect(await failure('add', key, '--name', 'A B')).toMatchObject({
       code: 'MESH_ERR_CLI_USAGE',
     });
-    await access('add', key, '--name', 'alice');
+    await access('add', key, '--name', 'alice', '--all-apps');
     expect(await failure('shell', 'alice', 'SHA256:x')).toMatchObject({
       code: 'MESH_ERR_ACCESS_REFUSED',
       message: expect.stringMatching(/key.*alice/),

@@ -39,7 +39,7 @@ async function run(command, args, options = {}, home = 'mesh') {
 }
 
 const addUser = (name, seeds, home) =>
-  run(add, { file: keyFile(...seeds) }, { name, look: true }, home);
+  run(add, { file: keyFile(...seeds) }, { name, look: true, allApps: true }, home);
 
 it('`mesh access rm` removes only the authorized_keys lines of that user in that mesh', async () => {
   await addUser('ann', [1]);
@@ -93,3 +93,11 @@ it('appsSignedBy lists only the running apps for which a removed key is no longe
   };
   expect(await appsSignedBy([entry], [{ ...entry, app: 'shop' }], control)).toEqual(['shop-eu']);
 });
+
+it.each([{}, { app: 'site', allApps: true }])(
+  '`mesh access add` refuses the options %j',
+  async (options) => {
+    const added = run(add, { file: keyFile(1) }, { name: 'ann', ...options });
+    await expect(added).rejects.toMatchObject({ code: 'MESH_ERR_CLI_USAGE' });
+  },
+);
