@@ -238,7 +238,8 @@ Architecture: ${architecture}
 Maintainer: ${MAINTAINER}
 Installed-Size: ${Math.ceil(bytes / 1024)}
 Depends: libatomic1, libc6 (>= 2.28), libstdc++6 (>= 7)
-Suggests: bubblewrap, iptables, passt, restic
+Recommends: bubblewrap, passt
+Suggests: iptables, restic
 Section: admin
 Priority: optional
 Description: actor runtime and app platform for your own servers

@@ -1,5 +1,5 @@
 /**
- * Apps on a server as `mesh setup` leaves it: the mesh is root, and bubblewrap is not installed.
+ * Apps on a server as `mesh setup --install none` leaves it: the mesh is root, and bubblewrap is not installed.
  * @module-tag slow
  */
 import { execFileSync } from 'node:child_process';

@@ -69,7 +69,8 @@ describe('a laptop and a server', here, () => {
         await server.ok('rm .ssh/authorized_keys');
       }
       const mesh = `mesh --host ${user}@${SERVER}`;
-      const setup = `${mesh} setup --email me@example.com --acme-directory ${acme.directoryUrl}`;
+      // The server cannot reach its package sources.
+      const setup = `${mesh} setup --install none --email me@example.com --acme-directory ${acme.directoryUrl}`;
 
       expect(await laptop.ok(setup)).toContain('has mesh');
       await laptop.ok(`${mesh} run shop ./shop --host ${HOST}`);
@@ -112,12 +113,12 @@ describe('a laptop and a server', here, () => {
     );
     expect(await server.ok('ls -A /opt')).toBe('');
 
-    const interrupted = laptop.sh(`${mesh} setup --behind-proxy`);
+    const interrupted = laptop.sh(`${mesh} setup --behind-proxy --install none`);
     // Some of the release has arrived.
     await until(async () => (await server.sh('ls .cache/mycelium-mesh/*.gz')).exitCode === 0);
     await laptop.sh('pkill -KILL MainThread');
     expect((await interrupted).exitCode).not.toBe(0);
-    const { stderr } = await laptop.sh(`${mesh} setup --behind-proxy`);
+    const { stderr } = await laptop.sh(`${mesh} setup --behind-proxy --install none`);
     const [, nginx = ''] = /^For nginx, .*?:\n(.*?\n {2}\}\n)/ms.exec(stderr) ?? [];
     await server.ok('cat > /etc/nginx/conf.d/shop.conf; systemctl restart nginx', { input: nginx });
     await laptop.ok(`${mesh} run shop ./shop --host ${HOST}`);

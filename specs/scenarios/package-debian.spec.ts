@@ -11,7 +11,7 @@ import { until } from '../support/until.ts';
 const SERVER =
   "require('node:http').createServer((_, response) => response.end('hello')).listen(process.env.PORT, '127.0.0.1')";
 const ASK = `/usr/lib/mycelium-mesh/bin/node -e "fetch('http://127.0.0.1:8080/shop/').then((r) => r.text()).then(console.log)"`;
-const INSTALL = 'apt-get install -y --reinstall ./mesh.deb 2>&1';
+const INSTALL = 'apt-get install -y --no-install-recommends --reinstall ./mesh.deb 2>&1';
 const START = 'systemctl enable --quiet --now mesh.socket mesh.service';
 
 describe('the Debian package', needs('debootstrap', 'systemd-nspawn', 'ip'), () => {

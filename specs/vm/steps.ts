@@ -59,7 +59,7 @@ function ubuntuProfile(guest: Guest): string {
 
 export const STEPS: Readonly<Record<string, (guest: Guest) => Promise<void>>> = {
   async setup(guest) {
-    const setup = `setup --listen :${guest.ports.http} --replace --install bubblewrap,git,passt`;
+    const setup = `setup --listen :${guest.ports.http} --replace --install git`;
     const said = await guest.mesh(setup);
     assert.match(said, /has no package git/);
     assert.doesNotMatch(said, /cannot be reached/);

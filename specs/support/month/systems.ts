@@ -78,7 +78,9 @@ function computerOf(name: string, { address, disk, inside, plug }: LabServer, de
     },
     async install() {
       copyFileSync(debian, join(computer.root, 'root/mesh.deb'));
-      return computer.ok('apt-get install -y --reinstall ./mesh.deb 2>&1 && rm mesh.deb');
+      return computer.ok(
+        'apt-get install -y --no-install-recommends --reinstall ./mesh.deb 2>&1 && rm mesh.deb',
+      );
     },
   };
   return computer;

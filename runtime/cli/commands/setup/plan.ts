@@ -8,7 +8,14 @@ import { byteCount, quoted } from '../../../library/commands/output/format.ts';
 import type { Platform } from '../../release/archive.ts';
 import { COMMAND, RELEASES, type ServerFacts } from './facts.ts';
 import { changedSettings, parseSettings, type Wanted } from './settings.ts';
-import { LIBATOMIC, isFromDistribution, npmScript, packagesScript, type Tool } from './tools.ts';
+import {
+  LIBATOMIC,
+  isDefault,
+  isFromDistribution,
+  npmScript,
+  packagesScript,
+  type Tool,
+} from './tools.ts';
 
 /** The glibc version that the bundled Node requires. */
 const GLIBC_MIN = '2.28';
@@ -93,7 +100,10 @@ export function planSetup(facts: ServerFacts, options: SetupOptions): SetupPlan 
   const canInstall = (tool: Tool) =>
     !isFromDistribution(tool) ||
     (facts.packageManager !== null && !facts.unavailableTools.includes(tool));
-  const chosen = facts.missingTools.filter((tool) => options.tools?.includes(tool));
+  const chosen = facts.missingTools.filter(
+    (tool) =>
+      options.tools?.includes(tool) === true || (isDefault(tool) && options.tools?.length !== 0),
+  );
   const tools = chosen.filter(canInstall);
 
   const changes: (readonly [string, string])[] = [];
@@ -139,7 +149,10 @@ export function planSetup(facts: ServerFacts, options: SetupOptions): SetupPlan 
         ),
     ],
     tools,
-    offered: options.tools === undefined ? facts.missingTools.filter(canInstall) : [],
+    offered:
+      options.tools === undefined
+        ? facts.missingTools.filter((tool) => canInstall(tool) && !isDefault(tool))
+        : [],
     platform: isSent ? facts.platform : null,
     switchTo,
     settings: hasNewSettings ? settings : null,

@@ -23,7 +23,7 @@ export const SETUP_COMMAND: CommandSpec = {
     {
       flags: '--install <tools>',
       summary:
-        'optional tools to install if they are missing: all, none, or a list such as bubblewrap,git,npm; without this option, setup asks in a terminal',
+        'tools to install besides bubblewrap and passt: all, or a list such as git,npm; none omits those two as well; without this option, setup asks in a terminal',
     },
     ...SETTING_OPTIONS,
   ],

@@ -1,4 +1,4 @@
-/** The optional programs that `mesh setup` offers to install on a server. */
+/** The programs that `mesh setup` installs on a server, or offers to. */
 import { cliError } from '../../errors.ts';
 import { quoted } from '../../../library/commands/output/format.ts';
 
@@ -13,7 +13,7 @@ export const TOOLS = [
   {
     name: 'passt',
     program: 'pasta',
-    purpose: 'gives container images and apps with a fixed port their own network',
+    purpose: 'gives container images and apps with a fixed or public port their own network',
   },
   { name: 'iproute2', program: 'ip', purpose: 'routes connections to container images' },
   { name: 'iptables', program: 'iptables', purpose: "gives an image's links their own addresses" },
@@ -33,6 +33,9 @@ export const PINNED_NPM = {
 } as const;
 
 export const isFromDistribution = ({ name }: Tool): boolean => name !== 'npm';
+
+/** Apps are not isolated without these, so only `--install none` leaves them out. */
+export const isDefault = ({ name }: Tool): boolean => name === 'bubblewrap' || name === 'passt';
 
 /** Parses the value of `--install`. Throws MESH_ERR_CLI_USAGE. */
 export function parseTools(value: string): readonly Tool[] {

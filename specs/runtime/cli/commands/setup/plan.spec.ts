@@ -75,12 +75,17 @@ describe('planSetup', () => {
     expect(plan.changes).toHaveLength(4);
   });
 
-  it('offers missing tools, and installs only those that the user chose', () => {
+  it('installs bubblewrap and passt unless told not to, and offers the other tools', () => {
     const bare = { ...SET_UP, missingTools: TOOLS };
-    expect(planSetup(bare, OPTIONS)).toMatchObject({ changes: [], tools: [], offered: TOOLS });
-    expect(planSetup(bare, { ...OPTIONS, tools: parseTools('none') }).offered).toEqual([]);
+    const tools = parseTools('bubblewrap,passt');
+    const offered = TOOLS.filter((tool) => !tools.includes(tool));
+    expect(planSetup(bare, OPTIONS)).toMatchObject({ tools, offered });
+    expect(planSetup(bare, { ...OPTIONS, tools: parseTools('none') })).toMatchObject({
+      changes: [],
+      offered: [],
+    });
     const plan = planSetup(bare, { ...OPTIONS, tools: parseTools('npm,git') });
-    expect([whatOf(plan), plan.service]).toEqual([['git', 'npm'], null]);
+    expect([whatOf(plan), plan.service]).toEqual([['bubblewrap', 'git', 'npm', 'passt'], null]);
     expect(whatOf(planSetup(SET_UP, { ...OPTIONS, tools: parseTools('all') }))).toEqual([]);
     expect(() => parseTools('git,gti')).toThrow(errorWith('MESH_ERR_CLI_USAGE', 'gti'));
   });
