@@ -8,6 +8,7 @@ import { shellWord } from '../../machines/kernel/shell-word.ts';
 import {
   FOLDER_PLACEHOLDER as DIR,
   PORT_PLACEHOLDER as PORT,
+  SITE_PLACEHOLDER,
 } from '../../machines/workload/placeholders.ts';
 import { phpHidingArgs } from './php-router.ts';
 import { PATH_DEFAULT } from './process/program.ts';
@@ -96,6 +97,30 @@ export const rubyEnv = (folder: string): Record<string, string> => ({
   ...(has(folder, 'bin/rails') && RAILS_ENV),
 });
 
+const isOfNode = (folder: string, command: string): boolean =>
+  languagesOf(command).includes('node') || has(folder, 'package.json', 'deno.json', 'deno.jsonc');
+
+const PATH_WITH_PACKAGES = `${DIR}/node_modules/.bin:${PATH_DEFAULT}`;
+
+/** The variables that the languages of a folder and its command need. */
+function languageEnv(folder: string, command: string): Record<string, string> {
+  const packages = sitePackagesOf(folder);
+  return {
+    ...(isOfNode(folder, command) && { ...nodeEnv(folder), ...packageEnv(packageIn(folder)) }),
+    ...(packages !== undefined && pythonEnv(packages)),
+    ...(languagesOf(command).includes('ruby') && has(folder, GEMS) && rubyEnv(folder)),
+    ...(has(folder, 'node_modules/.bin') && { PATH: PATH_WITH_PACKAGES }),
+  };
+}
+
+/** Gives a program the same variables, however its start command was found. Its own take precedence. */
+export function withLanguageEnv(folder: string, runtime: Runtime): Runtime {
+  const { command = '', args = [] } = runtime;
+  if (args.includes(SITE_PLACEHOLDER)) return runtime;
+  const env = { ...languageEnv(folder, [command, ...args].join(' ')), ...runtime.env };
+  return Object.keys(env).length === 0 ? runtime : { ...runtime, env };
+}
+
 /**
  * Stores PHP sessions in TMPDIR. The system's session folder is read-only for apps, so logins would
  * not persist.
@@ -119,21 +144,12 @@ export function startedBy(folder: string, file: string, line: string): Found {
 export function runtimeOf(folder: string, written: string, note: Note = () => undefined): Runtime {
   const command = withPlainSpaces(written);
   const packages = sitePackagesOf(folder);
-  const languages = languagesOf(command);
-  const isOfNode =
-    languages.includes('node') || has(folder, 'package.json', 'deno.json', 'deno.jsonc');
   const packageJson = packageIn(folder);
   // Inline yarn and pnpm scripts: servers rarely have these tools, and Corepack would download them
   // on each start.
   const inlined = withScriptsOf(packageJson, command, /yarn|pnpm/);
-  const env = {
-    ...(isOfNode && nodeEnv(folder)),
-    ...(inlined !== command && packageEnv(packageJson)),
-    ...(packages !== undefined && pythonEnv(packages)),
-    ...(languages.includes('ruby') && has(folder, GEMS) && rubyEnv(folder)),
-    PATH: `${DIR}/node_modules/.bin:${PATH_DEFAULT}`,
-  };
-  const programs = isOfNode ? plugAndPlayOf(folder)?.programs() : undefined;
+  const env = { ...languageEnv(folder, command), PATH: PATH_WITH_PACKAGES };
+  const programs = isOfNode(folder, command) ? plugAndPlayOf(folder)?.programs() : undefined;
   const wanted = withoutLocalSetup(inlined, packages);
   const line = wanted.replaceAll(/[^;&|\s][^;&|]*/g, (one) => {
     const [before = ''] = BEFORE_PROGRAM.exec(one) ?? [];

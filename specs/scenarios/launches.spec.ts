@@ -148,6 +148,7 @@ describe('a launch', () => {
         'NODE_OPTIONS',
         'PATH',
         'PORT',
+        'PYTHONUNBUFFERED',
         'SAMPLE_VERSION',
         'TMPDIR',
       ]);

@@ -72,7 +72,11 @@ describe('findStart', () => {
           '{ "name": "@a/proxy", "bin": "bin.js", "scripts": { "start": "proxy run" } }',
         'bin.js': '#!/usr/bin/env node\n',
       },
-      { command: 'node', args: ['./bin.js', 'run'], env: { NODE_ENV: 'production', PATH } },
+      {
+        command: 'node',
+        args: ['./bin.js', 'run'],
+        env: { NODE_ENV: 'production', PATH, npm_package_name: '@a/proxy' },
+      },
     ],
     [
       'a program of a virtual environment',
@@ -182,7 +186,10 @@ describe('findStart', () => {
     [
       'an app of Rack',
       { 'config.ru': '', 'package.json': '{"scripts":{"start":"vite"}}' },
-      ruby('rackup', 'config.ru', '-o', '127.0.0.1', '-p', '{port}'),
+      {
+        ...ruby('rackup', 'config.ru', '-o', '127.0.0.1', '-p', '{port}'),
+        env: { ...ruby().env, NODE_ENV: 'production' },
+      },
     ],
     [
       'an app of Rack with gems',
@@ -329,6 +336,25 @@ describe('findStartOfFile', () => {
       '{dir}/run',
       undefined,
     ]);
+  });
+});
+
+it.each([
+  ['a start script', { 'package.json': '{"version":"1.2.3","scripts":{"start":"node a.js"}}' }],
+  ['main', { 'package.json': '{"version":"1.2.3","main":"a.js"}' }],
+  ['a Procfile', { Procfile: 'web: node a.js' }],
+  ['mesh.json', { 'mesh.json': '{"runtime":{"command":"node","args":["a.js"]}}' }],
+])('an app has the same variables if its command is from %s', (_, files) => {
+  const app = {
+    'package.json': '{"version":"1.2.3"}',
+    'a.js': 'listen()',
+    'node_modules/.bin/a': '',
+  };
+  put(folder.path, { ...app, ...files });
+  expect(findStart(folder.path, 'shop').manifest.runtime.env).toEqual({
+    NODE_ENV: 'production',
+    npm_package_version: '1.2.3',
+    PATH,
   });
 });
 
