@@ -14,7 +14,7 @@ import {
 import type { WorkloadPorts } from './ports/instance.ts';
 import type { Address, ProbeRequest, ProbeResult } from './ports/process.ts';
 import { runOneOff } from './app-process.ts';
-import { createPortSearch, recordAddress } from './own-port.ts';
+import { createPortSearch, mustClose, recordAddress } from './own-port.ts';
 
 /** Initial and maximum delay between start-up probes. The delay doubles each time. */
 const START_PROBE_MIN_MS = 1;
@@ -172,12 +172,7 @@ async function probeStarting(
     if (owner === 'foreign') return { fact: { type: 'port.hijacked' }, isLast: true };
     if (owner === 'none') return failed(`Nothing is listening on port ${one}.`);
   }
-  if (settings.isGated) {
-    const routed = settings.socket === undefined ? [port] : [];
-    const extra = ports.ports.extraPortsOf?.(watch.owner.instance) ?? [];
-    if ([...routed, ...extra].some((one) => ports.ownPorts?.isOpenToOthers(one)))
-      return { fact: { type: 'port.exposed' }, isLast: true };
-  }
+  if (await mustClose(ports, watch, port)) return { fact: { type: 'port.exposed' }, isLast: true };
 
   const isReady = await checkReadiness(ports, watch, probed.request(timeoutMs), signal);
   return isReady.ok

@@ -1,7 +1,7 @@
 /**
  * Supports programs that ignore PORT and listen on a port of their own. Such a program starts on
  * the host network, which is fastest, and is reached at whichever port it opens. If that port is
- * taken, it gets its own network namespace.
+ * taken, it gets its own network namespace. So does a program that other computers could reach.
  */
 import { pause } from '../../machines/kernel/clock.ts';
 import { diagnoseProbe } from '../../machines/workload/diagnosis.ts';
@@ -73,6 +73,45 @@ export async function expectTaken(
   return taken.length > 0 && (await ownPorts.whyNoNetwork()) === null ? [...new Set(taken)] : null;
 }
 
+/** The public ports of an earlier instance of this version, or null. A later one starts apart at once. */
+export function expectExposed(
+  { ownPorts }: WorkloadPorts,
+  { record, settings }: Pick<InstanceContext, 'record' | 'settings'>,
+): readonly number[] | null {
+  if (settings.port !== undefined && !settings.isGated) return null;
+  const known = ownPorts?.exposed.get(record.app);
+  return known?.digest === record.digest ? known.ports : null;
+}
+
+/**
+ * Whether a starting instance must stop because other computers can reach it past the proxy. It then starts again in
+ * its own network namespace. Without namespaces it fails, unless its version has served before and no gate depends on
+ * the proxy: a restart must not take an app down. An incident then reports the open port.
+ */
+export async function mustClose(
+  { ownPorts, ports: picker, fabric }: WorkloadPorts,
+  { owner: { app, instance, digest }, process, settings, toldPort }: HealthWatch,
+  port: number,
+): Promise<boolean> {
+  const isAdopted = toldPort === null;
+  const isOnlyGate = isAdopted || settings.port !== undefined;
+  if (ownPorts === undefined || process === null || (isOnlyGate && !settings.isGated)) return false;
+
+  const routed = [port, ...(picker.extraPortsOf?.(instance) ?? [])];
+  const open = await ownPorts.publicPortsOf(process, routed);
+  const bypassesGate = settings.isGated === true && open.some((one) => routed.includes(one));
+  if (!bypassesGate && (isOnlyGate || open.length === 0)) return false;
+
+  if ((await ownPorts.whyNoNetwork()) === null) {
+    ownPorts.exposed.set(app, { digest, ports: open });
+    return true;
+  }
+  const history = await fabric.history(app);
+  return (
+    bypassesGate || !history.some((one) => one.digest === digest && one.outcome === 'succeeded')
+  );
+}
+
 /**
  * Adds every port of programs that choose their own, because a program that needs one of them often
  * needs the others too.
@@ -118,14 +157,15 @@ async function findTaken(
 }
 
 /**
- * Returns the result of `findTaken` and kills what is left of the process, if a network namespace
+ * Returns the ports that were taken or public, and kills what is left of the process, if a network namespace
  * is available.
  */
 export async function prepareRetry(
   ports: WorkloadPorts,
   context: InstanceContext,
 ): Promise<readonly number[] | null> {
-  const taken = await findTaken(ports, context);
+  const isExposed = context.failure?.code === 'MESH_ERR_INSTANCE_PORT_EXPOSED';
+  const taken = isExposed ? expectExposed(ports, context) : await findTaken(ports, context);
   if (taken === null || (await ports.ownPorts?.whyNoNetwork()) !== null) return null;
   if (context.process !== null) await killProcess(ports, context.process);
   return taken;
@@ -139,6 +179,10 @@ export async function explainTaken(
   ports: WorkloadPorts,
   context: InstanceContext,
 ): Promise<string> {
+  if (context.failure?.code === 'MESH_ERR_INSTANCE_PORT_EXPOSED') {
+    const why = await ports.ownPorts?.whyNoNetwork();
+    return why ? ` It cannot have its own network namespace: ${why}.` : '';
+  }
   const [port] = (context.mayRetry && (await findTaken(ports, context))) || [];
   const why = port === undefined ? null : await ports.ownPorts?.whyNoNetwork();
   return why

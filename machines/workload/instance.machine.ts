@@ -79,7 +79,7 @@ const FAILURES = {
   MESH_ERR_INSTANCE_NOT_HEALTHY: 'The instance passed no health check in time.',
   MESH_ERR_INSTANCE_PORT_HIJACKED: "Another process is listening on this instance's port.",
   MESH_ERR_INSTANCE_PORT_EXPOSED:
-    'The app listens on a public address, where clients could bypass its password or allowed addresses.',
+    'The app listens on a public address, where clients could bypass the proxy.',
   MESH_ERR_INSTANCE_UNHEALTHY: 'The instance stopped passing its health checks.',
 };
 
@@ -536,7 +536,7 @@ export const instanceMachine = setup({
         },
       },
     },
-    // If the program's fixed port was taken, retry once in a separate network namespace.
+    // If the program's port was taken or public, retry once in a separate network namespace.
     retrying: {
       invoke: {
         src: 'prepareRetry',

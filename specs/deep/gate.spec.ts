@@ -28,29 +28,3 @@ it('a project that fails does not bring back a revoked password', async () => {
     gate: ['basicAuth'],
   });
 });
-
-it.each(['PORT', 'PORT_ADMIN'])(
-  'a gated app cannot listen on all addresses at %s',
-  async (open) => {
-    await using world = await meshWorld();
-    const mesh = await world.start({ nodes: 1 });
-    const binary = world.file('open.mjs');
-    writeFileSync(
-      binary,
-      `for (const name of ['PORT_ADMIN', 'PORT'])
-      process.getBuiltinModule('http').createServer((_, response) => response.end())
-        .listen(process.env[name], name === '${open}' ? '0.0.0.0' : '127.0.0.1');`,
-    );
-    const deployWith = async (version: string, basicAuth) => {
-      const manifest = { ports: { admin: 'auto' }, edge: { basicAuth } };
-      return (
-        await deploy(mesh, await world.spore({ version, binary, manifest }), { min: 1, max: 1 })
-      ).deployment;
-    };
-
-    expect((await deployWith('1.0.0', [login('ann')])).reason?.code).toBe(
-      'MESH_ERR_INSTANCE_PORT_EXPOSED',
-    );
-    expect((await deployWith('2.0.0', false)).outcome).toBe('succeeded');
-  },
-);

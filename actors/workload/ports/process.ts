@@ -129,8 +129,10 @@ export interface OwnPorts {
   keep(instance: string, port: number | null): void;
   /** Whether anything listens on this port in the host network. */
   isTaken(port: number): boolean;
-  /** Whether this port has a listener that other computers can reach. */
-  isOpenToOthers(port: number): boolean;
+  /** The process group's ports that other computers can reach. The proxy uses the `routed` ones. */
+  publicPortsOf(identity: ProcessIdentity, routed: readonly number[]): Promise<readonly number[]>;
+  /** By app, the last version that needed its own network namespace to close these ports. */
+  readonly exposed: Map<string, { readonly digest: string; readonly ports: readonly number[] }>;
   /** Why network namespaces are unavailable; null if they are available. */
   whyNoNetwork(): Promise<string | null>;
   /** The addresses at which the process group accepts connections on its own loopback. */

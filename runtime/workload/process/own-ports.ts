@@ -19,9 +19,10 @@ import { markText } from './process-mark.ts';
 import {
   addressesOf,
   isOnIpv6Loopback,
-  isOpenToOthers,
   listeningPorts,
   loopbackPorts,
+  portsAmong,
+  publicListeners,
 } from './tcp-listeners.ts';
 
 /** The limit per instance, because each forwarder uses up to 20 MB of memory. */
@@ -83,6 +84,15 @@ export async function processesOf(identity: ProcessIdentity, endedAtTicks: numbe
     },
   };
 }
+
+/** The ports of those `listeners` of the host network that belong to an instance. */
+export const publicPortsOf = async (
+  identity: ProcessIdentity,
+  listeners: ReturnType<typeof publicListeners>,
+): Promise<number[]> =>
+  listeners.length === 0 || hasOwnNetwork(identity.pid)
+    ? []
+    : portsAmong((await processesOf(identity)).own, listeners);
 
 /** Makes an instance's limits apply to the work that its forwarders do for it. */
 export async function limitForwarders(identity: ProcessIdentity): Promise<void> {
@@ -167,7 +177,8 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
       else if (existsSync(folderOf(instance))) writeFileSync(fileOf(instance), String(port));
     },
     isTaken: (port) => listeningPorts().has(port),
-    isOpenToOthers,
+    exposed: new Map(),
+    publicPortsOf: (identity, routed) => publicPortsOf(identity, publicListeners(routed)),
     async whyNoNetwork() {
       // Do not cache a failure, because the missing tool may be installed at any time.
       const why = works ? null : await whyNoOwnNetwork();

@@ -37,6 +37,8 @@ const PREFERENCE: Readonly<Record<Address['host'], readonly (readonly string[])[
   ],
 };
 
+const WILDCARD = /^0+(?:FFFF0{12})?$/;
+
 interface Listener {
   readonly address: string;
   readonly port: number;
@@ -150,9 +152,17 @@ function hostOf(address: string): string {
   return new URL(`http://[${groups.join(':')}]`).hostname.slice(1, -1);
 }
 
-/** Whether the port has a listener on a non-loopback address. */
-export const isOpenToOthers = (port: number): boolean =>
-  exactListeners().some((one) => one.port === port && !/^(127\.|::1$)/.test(hostOf(one.address)));
+/**
+ * Returns the listeners that other computers can reach. A program that names one address of the server has chosen
+ * that, so such a listener counts only on one of the `routed` ports.
+ */
+export const publicListeners = (
+  routed: readonly number[] = [],
+  { isExact = true } = {},
+): Listener[] =>
+  (isExact ? exactListeners() : allListeners()).filter(({ address, port }) =>
+    routed.includes(port) ? !/^(?:127\.|::1$)/.test(hostOf(address)) : WILDCARD.test(address),
+  );
 
 /** Returns this process's listening TCP descriptors and their addresses. */
 export function ownListeners(): readonly {
@@ -184,7 +194,7 @@ export function ownListenersAt(
 
 /** Whether a listener on `address`, in /proc/net format, prevents others from binding `host`. */
 function conflicts(address: string, host: string): boolean {
-  if (host === '0.0.0.0' || host === '::' || /^0+(FFFF0+)?$/.test(address)) return true;
+  if (host === '0.0.0.0' || host === '::' || WILDCARD.test(address)) return true;
   if (!isIPv4(host)) return false;
   const word = Buffer.from(host.split('.').map(Number)).readUInt32LE();
   return address.endsWith(word.toString(16).toUpperCase().padStart(8, '0'));
@@ -211,26 +221,33 @@ export function portHolder(
   return null;
 }
 
-function listenersOf(pids: readonly number[], net?: string): Listener[] {
-  const listeners = allListeners(net);
+function heldBy(pids: readonly number[], listeners: readonly Listener[]): Listener[] {
   const others = new Set(listeners.map(({ inode }) => inode));
   for (const pid of pids) dropOwned(pid, others);
   return listeners.filter(({ inode }) => !others.has(inode));
 }
 
-/** Ports on which these processes listen. */
-export const portsOf = (pids: readonly number[], net?: string): readonly number[] => [
-  ...new Set(listenersOf(pids, net).map(({ port }) => port)),
+/** The ports of those `listeners` that these processes hold. */
+export const portsAmong = (pids: readonly number[], listeners: readonly Listener[]): number[] => [
+  ...new Set(heldBy(pids, listeners).map(({ port }) => port)),
 ];
+
+/** Ports on which these processes listen. */
+export const portsOf = (pids: readonly number[], net?: string): readonly number[] =>
+  portsAmong(pids, allListeners(net));
 
 /**
  * Returns the loopback addresses on which these processes are reachable, preferring IPv4 over IPv6.
  */
 export function addressesOf(pids: readonly number[], net?: string): Address[] {
-  return [...Map.groupBy(listenersOf(pids, net), ({ port }) => port)].flatMap(([port, all]) => {
-    const host = (['127.0.0.1', '::1'] as const).find((one) => all.some((each) => isAt(one, each)));
-    return host === undefined ? [] : [{ host, port }];
-  });
+  return [...Map.groupBy(heldBy(pids, allListeners(net)), ({ port }) => port)].flatMap(
+    ([port, all]) => {
+      const host = (['127.0.0.1', '::1'] as const).find((one) =>
+        all.some((each) => isAt(one, each)),
+      );
+      return host === undefined ? [] : [{ host, port }];
+    },
+  );
 }
 
 /** Removes from `inodes` those that process `pid` holds open. */

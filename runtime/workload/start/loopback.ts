@@ -1,7 +1,7 @@
 /**
  * Makes well-known servers listen on 127.0.0.1. Many of them listen on all addresses by default,
- * where clients could bypass the edge's TLS, limits and authentication. An address that the user has
- * chosen always wins, even if it is 0.0.0.0.
+ * and would need a second start in their own network namespace. An address that the user has chosen
+ * always wins, even if it is 0.0.0.0.
  */
 import { textIn } from './found.ts';
 

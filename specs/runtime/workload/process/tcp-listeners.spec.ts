@@ -5,11 +5,11 @@ import { syncBuiltinESMExports } from 'node:module';
 import { describe, expect, it } from 'vitest';
 import {
   dropOwned,
-  isOpenToOthers,
   listeningPorts,
   loopbackListeners,
   ownListeners,
   portHolder,
+  publicListeners,
 } from '../../../../runtime/workload/process/tcp-listeners.ts';
 import { needs } from '../../../support/needs.ts';
 
@@ -26,6 +26,8 @@ function staleCount() {
     },
   };
 }
+
+const isPublic = (port: number) => publicListeners().some((one) => one.port === port);
 
 async function listening(host: string, port = 0) {
   const sockets = new Set<Socket>();
@@ -50,16 +52,16 @@ it('a listener is found even if sockets were opened after the kernel counted the
   using _stale = staleCount();
   expect(ownListeners()).toContainEqual(expect.objectContaining({ port }));
   expect(portHolder('127.0.0.1', port)).toMatchObject({ pid: process.pid });
-  expect(isOpenToOthers(port)).toBe(true);
+  expect(isPublic(port)).toBe(true);
 });
 
 it.each([
   ['127.0.0.1', false],
   ['127.0.0.2', false],
   ['0.0.0.0', true],
-])('isOpenToOthers for a listener on %s is %s', async (host, isOpen) => {
+])('a listener on %s is public: %s', async (host, isOpen) => {
   await using server = await listening(host);
-  expect(isOpenToOthers(server.port)).toBe(isOpen);
+  expect(isPublic(server.port)).toBe(isOpen);
 });
 
 describe('loopbackListeners', () => {

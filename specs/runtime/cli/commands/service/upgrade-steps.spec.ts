@@ -1,10 +1,12 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { parseSporeManifest } from '../../../../../machines/workload/manifest.schema.ts';
 import { SITE_PLACEHOLDER } from '../../../../../machines/workload/placeholders.ts';
 import { upgradeSteps } from '../../../../../runtime/cli/commands/service/upgrade-steps.ts';
+import { changeUsers } from '../../../../../runtime/mesh/access/users.ts';
 import { needs } from '../../../../support/needs.ts';
 import { put, scratch } from '../../../../support/scratch.ts';
 import { BINARY, draftOf, keyOf, manifestFor, zipOf } from '../../../../support/spore-kit.ts';
@@ -17,7 +19,7 @@ const from020 = (digest = DIGEST) => ({
 });
 
 /** The app `hello` in a mesh of 0.6.0. An idle process stands in for the mesh. */
-async function deployed(fields, { plan, env = {}, uid, history = [] } = {}) {
+async function deployed(fields, { plan, env = {}, uid, history = [], instances = [] } = {}) {
   const dir = scratch();
   chmodSync(dir.path, 0o711);
   const home = dir.file('home');
@@ -39,7 +41,7 @@ async function deployed(fields, { plan, env = {}, uid, history = [] } = {}) {
 
   const mesh = { version: '0.6.0', pid: child.pid, home, isolation: { noSandbox: null } };
   const control = {
-    apps: async () => [{ app: 'hello', plan: { digest: DIGEST, max: 1, ...plan } }],
+    apps: async () => [{ app: 'hello', instances, plan: { digest: DIGEST, max: 1, ...plan } }],
     settings: async () => ({ env: {} }),
     history: async () => history,
   };
@@ -64,6 +66,30 @@ describe('upgradeSteps', () => {
       expect(await steps({ version })).toEqual(
         Array(count).fill(expect.stringContaining('--volume /data')),
       );
+  });
+
+  it.each([
+    ['0.0.0.0', {}, 1],
+    ['127.0.0.1', {}, 0],
+    ['0.0.0.0', { port: 3000 }, 0],
+  ])('names an app that listens on %s and has %j %i times', async (host, fields, count) => {
+    await using server = createServer().listen(0, host);
+    await once(server, 'listening');
+    const { steps } = await deployed(fields, { instances: [{ pid: process.pid }] });
+    expect(await steps()).toEqual(
+      Array(count).fill(expect.stringContaining(`${server.address().port}`)),
+    );
+  });
+
+  it('names the deployers of an app that is not isolated', async () => {
+    const { home, steps } = await deployed({});
+    const user = { may: 'deploy', since: '2026-01-01T00:00:00Z', keys: [], signers: [] };
+    await changeUsers(home, () => [
+      { ...user, name: 'ann', apps: ['hello'] },
+      { ...user, name: 'ben', apps: null },
+    ]);
+    expect(await steps()).toEqual([]);
+    expect(await steps({ isolation: { noSandbox: {} } })).toEqual(stepWith('set ann --all-apps'));
   });
 
   it('names the keys that a version of 0.4.0 could read in a sandbox', async () => {
