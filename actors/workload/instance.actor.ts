@@ -23,6 +23,7 @@ import { createInstanceCertificates, type InstanceCertificates } from './instanc
 import { createHealthWatch, createStartWatch } from './health-watch.ts';
 import {
   servesHttpAtPort,
+  expectExposed,
   expectTaken,
   explainTaken,
   prepareRetry,
@@ -52,28 +53,35 @@ async function findByToken(
 
 async function startProcess(
   ports: WorkloadPorts,
-  { record, files, taken: known }: Pick<InstanceContext, 'record' | 'files' | 'taken'>,
+  { record, files, taken: given }: Pick<InstanceContext, 'record' | 'files' | 'taken'>,
   signal: AbortSignal,
 ): Promise<StartedProcess> {
   if (files === null) throw new Error('There are no files to start.');
-  const { type, port: fixed } = files.settings;
+  const { type, port: fixed, healthPort, isImage } = files.settings;
+  const known = given ?? expectExposed(ports, { record, settings: files.settings });
   const taken = known ?? (await expectTaken(ports, record, files.settings));
   const pick = () => ports.ports.pick(type === 'tcp' ? record.app : undefined);
   const port = taken === null && fixed !== undefined ? fixed : await pick();
   const assignedPort = fixed ?? port;
   // The port that it failed to bind is not necessarily its serving port.
   const own = fixed ?? (known === null ? taken?.[0] : null) ?? null;
+  const inward: [number, number][] = [[port, own ?? port]];
+  if (healthPort !== undefined && !isImage) inward.push([healthPort, healthPort]);
   const network =
-    taken === null
-      ? undefined
-      : { taken: await withOthersTaken(ports, taken), inward: [[port, own ?? port] as const] };
+    taken === null ? undefined : { taken: await withOthersTaken(ports, taken), inward };
   const offered = (await ports.actorFiles?.offer(record.app, files)) ?? files;
   const tried = await withTrial(ports, record, offered);
   const spec = await processSpecOf(ports, record, tried, assignedPort, network);
   signal.throwIfAborted();
   if (servesHttpAtPort(files.settings)) ports.ownPorts?.keep(record.instance, own);
   const MESH_SLOT = `${record.app}/${record.node}/${record.ordinal}`;
-  const process = await ports.processes.spawn({ ...spec, env: { ...spec.env, MESH_SLOT } });
+  // The file that Node apps preload leaves the addresses of such an app alone.
+  const env = {
+    ...spec.env,
+    MESH_SLOT,
+    ...(fixed !== undefined && !isImage && { MESH_FIXED_PORT: String(fixed) }),
+  };
+  const process = await ports.processes.spawn({ ...spec, env });
   try {
     // If this actor crashed during the spawn, its successor may have removed the record already.
     signal.throwIfAborted();

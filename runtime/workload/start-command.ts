@@ -27,6 +27,7 @@ import {
   rubyEnv,
   runtimeOf,
   startedBy,
+  withLanguageEnv,
   withPortVariables,
 } from './start-line.ts';
 import {
@@ -67,7 +68,7 @@ export function findStart(folder: string, app: string, process?: string): FoundS
   const identity = { name: app, version: versionOf(folder) };
   if (own?.runtime?.command !== undefined) {
     const manifest = checked(folder, { ...identity, ...own });
-    const { runtime, notes } = withScript(folder, own.runtime);
+    const { runtime, notes } = withScript(folder, ownRuntime(folder, own.runtime, own.port));
     const procfile = procfileIn(folder);
     if (procfile !== undefined)
       notes.push(`No line of ${procfile} runs, because ${FOLDER_MANIFEST} sets runtime.command.`);
@@ -75,7 +76,11 @@ export function findStart(folder: string, app: string, process?: string): FoundS
     return { from: FOLDER_MANIFEST, manifest: { ...manifest, runtime }, ...more };
   }
   const { from, runtime, only, notes = [], needed = [], ...rest } = foundIn(folder, app, process);
-  const manifest = { ...manifestOf(folder, app, runtime), ...identity, ...rest };
+  const manifest = {
+    ...manifestOf(folder, app, withLanguageEnv(folder, runtime)),
+    ...identity,
+    ...rest,
+  };
   const unrun =
     own === undefined && !from.startsWith('Procfile') ? migrationsOf(folder, runtime) : [];
   if (own?.release !== undefined && rest.release !== undefined)
@@ -90,6 +95,10 @@ export function findStart(folder: string, app: string, process?: string): FoundS
   const both = checked(folder, patched(manifest, own));
   return { from: `${FOLDER_MANIFEST}, ${from}`, manifest: both, ...more };
 }
+
+/** An app with a fixed port may be meant for other computers, so its address is left alone. */
+const ownRuntime = (folder: string, runtime: Runtime, port: unknown): Runtime =>
+  withLanguageEnv(folder, port === undefined ? withPortVariables(folder, runtime) : runtime);
 
 const archivesOf = (folder: string, { env }: Runtime): readonly string[] =>
   env?.['NODE_OPTIONS']?.includes('.pnp.') === true ? (plugAndPlayOf(folder)?.needed ?? []) : [];

@@ -32,6 +32,7 @@ import { LOST, failureOf, readHistory, wasInterrupted } from '../jobs/job-histor
 import { isTooOld } from '../../system/oldest-release.ts';
 import { SERVER_CERTIFICATE_MS } from '../servers/ca.ts';
 import { formatTooOld } from '../servers/server-problems.ts';
+import { PublicPorts } from './public-ports.ts';
 import { linkIncidents } from './link-incidents.ts';
 import { checkLostRun, lostRunKey, type LostRun } from './lost-runs.ts';
 import { oneLine, formatDuration } from './message.ts';
@@ -108,6 +109,7 @@ export class Observer {
   readonly #warned = new Map<string, string>();
   /** Directories whose free space query has not returned yet. */
   readonly #pendingQueries = new Set<string>();
+  readonly #publicPorts = new PublicPorts();
   readonly #unwatch: () => void;
 
   constructor(parts: MeshParts, actors: ActorsProblems = new Map()) {
@@ -125,6 +127,8 @@ export class Observer {
     const found: Findings = { problems: [], unsure: new Set(), ends: new Map() };
     const sources = {
       crash: () => this.#checkApps(found, open),
+      deployment: async () =>
+        void found.problems.push(...(await this.#publicPorts.check(this.#parts))),
       job: () => this.#checkJobs(found).then(() => this.#checkLostRuns(found, open)),
       certificate: () => this.#checkCertificates(found, contact),
       disk: () => this.#checkDisks(found, open),

@@ -5,6 +5,7 @@ import type { MeshParts } from '../compose.ts';
 import type { ConfigureRequest, ScaleRequest } from '../control/mesh-control.ts';
 import { rescueDatabases } from '../data/rescue.ts';
 import { authorizeChange } from './authorize-change.ts';
+import { assertFree } from './held-apps.ts';
 import type { Checked } from './requests.ts';
 import { refuseRetired } from './processes.ts';
 import { planOf, publish, missingSettings } from './publish.ts';
@@ -46,6 +47,7 @@ async function checkSettings(
 ): Promise<Checked<Plan | null>> {
   const { fabric, repo, secrets } = mesh;
   const plan = await fabric.plan(app);
+  if (plan?.intent === 'run') await assertFree(mesh, plan);
   const { needs = [] } = plan?.intent === 'run' ? await repo.manifest(plan.digest) : {};
   const needed = needs.filter((name) => remove.includes(name));
   if (needed.length > 0) throw missingSettings(app, needed);

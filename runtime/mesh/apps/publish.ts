@@ -33,6 +33,7 @@ import { release } from '../jobs/one-offs.ts';
 import { outdatedJobWarnings } from '../jobs/outdated-jobs.ts';
 import { authorizeChange, type NextVersion } from './authorize-change.ts';
 import { gateWarnings, refuseOpening } from './gate-guard.ts';
+import { assertFree } from './held-apps.ts';
 import { pruneVersions } from './orphans.ts';
 import type { Checked, Command, Ready } from './requests.ts';
 import { processesFor, tiesFor } from './processes.ts';
@@ -71,6 +72,7 @@ interface Candidate extends NextVersion {
 
 /** Each feature's check before a deployment. They run in this order, and any one can reject it. */
 const PREFLIGHT_CHECKS: Record<string, (mesh: MeshParts, next: Candidate) => unknown> = {
+  hold: (mesh, { request }) => assertFree(mesh, request),
   variables: (_, { request, manifest, settings }) => refuseMissing(request.app, manifest, settings),
   volume: (mesh, { request, manifest }) => refuseWithoutData(mesh, request.app, manifest),
   gate: (mesh, { request, manifest }) => refuseOpening(mesh, request, manifest),

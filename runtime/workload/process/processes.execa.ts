@@ -288,7 +288,7 @@ async function launch(spec: ProcessSpec, options: LaunchOptions): Promise<Proces
     const why =
       taken.length === 0
         ? 'the app exited before it was ready, possibly because its port is in use; retrying'
-        : 'a port that the app needs is in use; starting';
+        : 'a port of the app is in use, or open to other computers; starting';
     if (!image) note(spec, options, `${why} in its own network namespace`);
     const identity = await launchIn(network, spec, options);
     await limitForwarders(identity);

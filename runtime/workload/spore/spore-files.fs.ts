@@ -413,6 +413,8 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
           HOME: homeOf(destDir),
           TMPDIR: tempOf(destDir),
           LANG: 'C.UTF-8',
+          // Python buffers its output to a pipe, and any program or script may start Python.
+          PYTHONUNBUFFERED: '1',
           ...Object.fromEntries(Object.entries(env).map(([name, value]) => [name, expand(value)])),
           NODE_OPTIONS: [nodeOptions, expand(env['NODE_OPTIONS'] ?? '')].join(' ').trim(),
           ...(data && { MESH_DATA_DIR: data.to }),

@@ -23,7 +23,7 @@ import { flagOf, keyOf, SETTING_OPTIONS } from '../../serving-options.ts';
 import { FACTS_SCRIPT, parseFacts, type ServerFacts } from './facts.ts';
 import { applyScript, planSetup, type Sent, type SetupPlan, type SetupOptions } from './plan.ts';
 import { checkFlags, type SettingValue } from './settings.ts';
-import { PINNED_NPM, isFromDistribution, parseTools, type Tool } from './tools.ts';
+import { PINNED_NPM, isDefault, isFromDistribution, parseTools, type Tool } from './tools.ts';
 import { sshSettings, startSsh, type SshOptions } from '../../remote/ssh.ts';
 
 /** The upload directory, relative to the login user's home directory. */
@@ -64,7 +64,7 @@ export const run: Run = async (invocation) => {
     return;
   }
   await apply(host, plan, facts, out);
-  await checkTools(host, plan.tools);
+  await checkTools(host, plan.tools, out);
   out.data(result, () => `${host} has mesh ${VERSION} now.`);
   await printNextSteps(host, plan, setup, out);
 };
@@ -81,11 +81,14 @@ async function confirmInstall(host: string, tools: readonly Tool[]): Promise<boo
   return /^\s*(?:y|yes)?\s*$/i.test(value);
 }
 
-/** Throws MESH_ERR_CLI_SETUP if one of the tools is still missing. */
-async function checkTools(host: string, tools: readonly Tool[]): Promise<void> {
+/** Throws MESH_ERR_CLI_SETUP if a tool is still missing. The mesh itself refuses what needs a default one. */
+async function checkTools(host: string, tools: readonly Tool[], out: Output): Promise<void> {
   if (tools.length === 0) return;
   const { missingTools } = await gatherFacts(host);
-  const names = tools.filter((tool) => missingTools.includes(tool)).map(({ name }) => name);
+  const missing = tools.filter((tool) => missingTools.includes(tool));
+  for (const { name, purpose } of missing.filter(isDefault))
+    out.warn(`Could not install ${name} on ${host}, so install it yourself. It ${purpose}.`);
+  const names = missing.filter((tool) => !isDefault(tool)).map(({ name }) => name);
   if (names.length === 0) return;
   throw cliError(
     'MESH_ERR_CLI_SETUP',
