@@ -1,8 +1,5 @@
 /** The programs that users put in front of the edge. Each listens on 127.0.0.1 only. */
-import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import { connect, createServer, type AddressInfo } from 'node:net';
-import { pipeline } from 'node:stream';
 import { execa } from 'execa';
 import { scratch, type Scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
@@ -46,16 +43,4 @@ export function startCaddy(directive: string, port: number) {
     `{\n admin off\n auto_https off\n}\nhttp://:${port} {\n bind 127.0.0.1\n ${directive}\n}\n`,
   );
   return serve(folder, port, ['caddy', 'run', '--config', folder.file('Caddyfile')]);
-}
-
-/** Copies bytes, as `ssh -R` and socat do. With `proxyProtocol`, it first reports the visitor. */
-export async function startForwarder(target: number, { proxyProtocol = false } = {}) {
-  const server = createServer((visitor) => {
-    const edge = connect(target, '127.0.0.1');
-    if (proxyProtocol) edge.write(`PROXY TCP4 ${visitor.remoteAddress} 127.0.0.1 1 ${target}\r\n`);
-    pipeline(visitor, edge, visitor, () => {});
-  }).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  return { port, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
 }

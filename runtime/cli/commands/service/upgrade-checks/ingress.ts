@@ -36,7 +36,7 @@ function withoutDomain(deployed: Deployed): string[] {
   const isPublished = mesh.httpPort !== undefined && nextSettings(mesh).allowedHosts.length > 0;
   if (!isPublished && visitsOf(deployed).length === 0) return [];
   return [
-    'It has no domain, so visitors will no longer reach it through allowed_hosts or another proxy. To keep it public, deploy it with --host.',
+    'It has no domain, so visitors will no longer reach it through allowed_hosts or another proxy. To keep it public, deploy it with --host. Other apps must use its service address.',
   ];
 }
 
@@ -44,8 +44,8 @@ function pastItsDomain(deployed: Deployed): string[] {
   const { app, plan } = deployed;
   if (plan.hosts === undefined) return [];
   const domains = plan.hosts.map(({ host }) => host.replace(/^(?:\*|www)\./, ''));
-  const isOwn = (host: string) => domains.some((one) => `.${nameIn(host)}`.endsWith(`.${one}`));
-  if (visitsOf(deployed).every(({ host }) => isOwn(host.replace(/\.$/, '')))) return [];
+  const names = visitsOf(deployed).map(({ host }) => `.${nameIn(host).replace(/\.$/, '')}`);
+  if (names.every((name) => domains.some((one) => name.endsWith(`.${one}`)))) return [];
   return [
     `Visitors will reach it only at its domain, and no longer at /${app}/ or ${app}.localhost. Make a proxy in front preserve the Host header.`,
   ];
