@@ -32,7 +32,7 @@ export const MANIFEST_FIELDS = (
 /** The keys of an app that do not affect its package. */
 export const OUTSIDE_PACKAGE = (
   'source project projectFromFolder formerName once after hosts instances processes strategy ' +
-  'env secrets secretsFrom initialSecrets'
+  'env secrets secretFiles secretsFrom initialSecrets unconverted'
 ).split(' ');
 
 export const formatHostClaim = (claim: HostClaim): string =>
@@ -111,12 +111,16 @@ export const appSchema = z.looseObject({
   strategy: z.enum(STRATEGIES).optional(),
   env,
   secrets,
+  /** Those of `secrets` that the app gets as files. */
+  secretFiles: z.array(z.string(), 'must be a list of names').optional(),
   secretsFrom: z
     .string()
     .regex(/^[^#]+#[^#]+$/, 'must be a compose file and a service, such as compose.yaml#db')
     .optional(),
   /** The values that `secretsFrom` gave, as `mesh --host` sends them to the server on stdin. */
   initialSecrets: variables.optional(),
+  /** What `mesh convert` could not keep. The user must delete it before the app is deployed. */
+  unconverted: z.array(z.string(), 'must be a list of strings').optional(),
 });
 const fileSchema = z.strictObject({
   project: nameSchema.optional(),
@@ -127,6 +131,10 @@ const KEYS = [...Object.keys(appSchema.shape), ...MANIFEST_FIELDS];
 export type ProjectApp = z.output<typeof appSchema>;
 /** The apps by name, in file order. */
 export type Project = ReadonlyMap<string, ProjectApp>;
+
+/** The command that sets a secret. `files` is the app's `secretFiles`. */
+export const secretCommand = (app: string, name: string, files: readonly string[] = []): string =>
+  `mesh secret set ${app} ${name}${files.includes(name) ? ' --from-file FILE --as-file' : ''}`;
 
 export function projectError(attempt: string, all: readonly string[], hint?: string): Error {
   const problems = all.slice(0, PROBLEMS_MAX);
@@ -213,6 +221,9 @@ function* findProblems(project: Project): Generator<string> {
     }
     for (const name of entry.secrets)
       if (Object.hasOwn(entry.env, name)) yield `${app} has ${name} in both env and secrets`;
+    for (const name of entry.secretFiles ?? [])
+      if (!entry.secrets.includes(name))
+        yield `${app} has ${name} in secretFiles, but not in secrets`;
     if (entry.command !== undefined && entry.process !== undefined)
       yield `${app} has both a command and a process`;
   }

@@ -8,7 +8,7 @@ export const DEPLOY_ERRORS = {
   MESH_ERR_CLI_PROJECT_INVALID: {
     hint: 'Fix the problems listed in the message. No app was changed.',
     explain:
-      'The file given to `mesh apply` or `mesh convert` is malformed or does not fit the mesh: an unknown key or app, a circular dependency, two apps with the same host, a missing source, or a secret that is not set.',
+      'The file given to `mesh apply` or `mesh convert` is malformed or does not fit the mesh: an unknown key or app, a circular dependency, two apps with the same host, a missing source, a secret that is not set, a variable in a value, or an `unconverted` key.',
   },
   MESH_ERR_CLI_PROJECT_FAILED: {
     hint: 'See the remaining changes with `mesh apply --plan`.',

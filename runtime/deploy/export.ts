@@ -9,6 +9,7 @@ import { serializeProject } from './apps-file.ts';
 import { note, type DeployContext } from './deploy-context.ts';
 import { readState } from './mesh-state.ts';
 import { packageFields } from './package-fields.ts';
+import { escapeVariables } from './project-values.ts';
 import { hostsIn, processesIn, settingsIn, type MeshState } from './steps.ts';
 
 const HEADER = `# Each source is the digest of a package in this mesh. For a new version or another mesh, replace it
@@ -71,7 +72,11 @@ function exportSettings(mesh: MeshState, app: string) {
   const { kept = [], lost = [] } = Object.groupBy(Object.entries(env), ([name]) =>
     name.startsWith('MESH_') || secrets.includes(name) ? 'lost' : 'kept',
   );
-  return { env: Object.fromEntries(kept), secrets, lost: lost.map(([name]) => `env.${name}`) };
+  return {
+    env: escapeVariables(Object.fromEntries(kept)),
+    secrets,
+    lost: lost.map(([name]) => `env.${name}`),
+  };
 }
 
 /** A count, or a table if the process has settings of its own. */

@@ -13,6 +13,7 @@ import {
   OUTSIDE_PACKAGE,
   withoutPort,
   projectError,
+  secretCommand,
   startOrder,
   type Project,
   type ProjectApp,
@@ -43,6 +44,8 @@ export interface Step {
   readonly processes?: readonly ProcessStep[];
   /** The secrets to set before the deployment. */
   readonly secrets?: Readonly<Record<string, string>>;
+  /** Those of `secrets` that are files. */
+  readonly secretFiles?: readonly string[];
 }
 
 export const settingsIn = ({ settings }: MeshState, app: string): AppSettings =>
@@ -120,7 +123,7 @@ function* findProblems(app: string, entry: ProjectApp, mesh: MeshState): Generat
   const needed = (manifest?.needs ?? []).filter((name) => !Object.hasOwn(given, name));
   for (const name of new Set([...entry.secrets, ...needed]))
     if (!secrets.includes(name) && entry.initialSecrets?.[name] === undefined)
-      yield `${app} needs ${name} (mesh secret set ${app} ${name})`;
+      yield `${app} needs ${name} (${secretCommand(app, name, entry.secretFiles)})`;
   for (const name of secrets)
     if (Object.hasOwn(entry.env, name))
       yield `${name} is a secret of ${app}, but the file sets it in env (mesh env rm ${app} ${name})`;
@@ -195,6 +198,7 @@ function stepOf(app: string, entry: ProjectApp, mesh: MeshState): Step {
     request,
     ...(steps.length > 0 && { processes: steps }),
     ...(secrets.length > 0 && { secrets: Object.fromEntries(secrets) }),
+    ...(entry.secretFiles && { secretFiles: entry.secretFiles }),
   };
 }
 

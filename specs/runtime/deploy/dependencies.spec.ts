@@ -60,12 +60,9 @@ describe('stepsWithDependencies', () => {
     expect(dependencies.get('shop')).toEqual(['db']);
   });
 
-  it.each([
-    ['${MESH_SERVICE_DB%:*}', 1],
-    ['$${MESH_SERVICE_DB%:*} $$MESH_SERVICE_DBB {{address:db}} {address:city}', 0],
-  ])('accepts %s as text, with %i warnings', (value, count) => {
-    const { warnings, dependencies } = apply(`env.URL = "${value}"`);
-    expect([warnings.length, dependencies.get('shop')]).toEqual([count, []]);
+  it('accepts an escaped or optional address as text', () => {
+    const value = '$${MESH_SERVICE_DB} $$MESH_SERVICE_DBB {{address:db}} {address:city}';
+    expect(apply(`env.URL = "${value}"`).dependencies.get('shop')).toEqual([]);
   });
 
   it.each(['${MESH_SERVICE_DBB}', '$MESH_SERVICE_MAIL'])('refuses %s', (value) => {

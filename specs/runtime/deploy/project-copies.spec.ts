@@ -139,6 +139,23 @@ it('keeps the address of an app that existed before its project, and warns', asy
   expect((await world.mesh.status('web')).nameClashes).toEqual(['db']);
 });
 
+it('refuses a variable in a value, and passes on an escaped one', async () => {
+  await using world = await projectWorld();
+  await expect(world.apply(table('web', 'env.KEY = "${KEY}"'))).rejects.toThrow('KEY of web');
+  expect(await world.mesh.apps()).toEqual([]);
+
+  await world.apply(table('web', 'env = { KEY = "$${KEY}", MODE = "a" }'));
+  expect((await world.environmentOf('web')).KEY).toBe('${KEY}');
+
+  // A project that is converted again has secrets in place of some variables.
+  const secrets = 'secrets = ["KEY", "MODE"]\nsecretFiles = ["KEY"]';
+  await world.apply(table('web', `${secrets}\ninitialSecrets = { KEY = "b", MODE = "c" }`));
+  expect(await world.environmentOf('web')).toMatchObject({
+    KEY: expect.stringMatching(/^\/.*\/KEY$/),
+    MODE: 'c',
+  });
+});
+
 it('prefers an app of the same project that has the exact name', async () => {
   await using world = await projectWorld();
   await world.apply(table('search'));
