@@ -31,6 +31,10 @@ const mountPath = z
 /** In a command of an image, stands for the value of one of the app's secrets or variables. */
 export const SECRET_PLACEHOLDER = /\{secret:([A-Za-z_][\w.-]*)\}/g;
 
+/** A container also finds the secret file `NAME_FILE` at `/run/secrets/NAME`, where Compose puts it. */
+export const secretMountOf = (name: string): string | undefined =>
+  /^\w.*_FILE$/.test(name) ? `/run/secrets/${name.slice(0, -'_FILE'.length)}` : undefined;
+
 export const linkPort = (link: string): number => Number(link.split(':')[1]);
 
 const link = z

@@ -1,16 +1,20 @@
 /**
  * Drafts `apps.toml` from a compose file (https://compose-spec.io). Every key that is not converted
- * is named in a comment.
+ * is named: under `unconverted` if that changes data or access, and otherwise in a comment.
  */
 import { basename } from 'node:path';
 import { z } from 'zod';
 import { isName } from '../../machines/kernel/ids.ts';
-import type { Project, WrittenApp } from './apps-file.ts';
+import { secretCommand, type Project, type WrittenApp } from './apps-file.ts';
 import { composeError } from './compose/keys.ts';
 import { connect } from './compose/links.ts';
 import { loadCompose } from './compose/load.ts';
 import { labelsOf } from './compose/routes.ts';
+import { addSecretFiles, reportPackedSecrets } from './compose/secret-files.ts';
 import { appName, imageName, serviceOf, type Service } from './compose/service.ts';
+import { reportRest } from './compose/unconverted.ts';
+import { looksSecret } from './compose/variables.ts';
+import { escapeVariables } from './project-values.ts';
 
 type Env = NodeJS.ProcessEnv;
 
@@ -70,14 +74,28 @@ function convert(text: string, file: string, env: Env, name?: string, saved?: Pr
     throw composeError(file, `no service can be converted. ${notes.join(' ').slice(0, -1)}`);
   const guards = (service: Service) => proxies.flatMap((proxy) => guardsOf(proxy, service));
   const projectFromFolder = compose.isNamedByFolder ? compose.name : undefined;
-  return { project, projectFromFolder, services, ...connect(services, saved), notes, guards };
+  const connections = connect(services, saved);
+  // This comes last, so that no address is replaced in a file.
+  const secretFiles = new Map(services.map((one) => [one, addSecretFiles(compose, one)]));
+  return {
+    compose,
+    project,
+    projectFromFolder,
+    services,
+    ...connections,
+    secretFiles,
+    notes,
+    guards,
+  };
 }
 
 /** The settings of a proxy that may keep clients away from a service. */
-function guardsOf({ name, words, env, mounts, published }: Service, { keys }: Service): string[] {
-  const paths = [...Object.keys(mounts.files), ...mounts.volumes.map(({ target }) => target)];
-  const settings = [...words, ...env.keys(), ...paths].join(' ');
-  const values = [...words, ...[...env].flat()].join(' ');
+function guardsOf(proxy: Service, { keys }: Service): string[] {
+  const { name, commandLine, mounts, published } = proxy;
+  const env = new Map([...proxy.env, ...proxy.secrets]);
+  const mounted = [...mounts.volumes, ...mounts.secrets].map(({ target }) => target);
+  const settings = [commandLine, ...env.keys(), ...Object.keys(mounts.files), ...mounted].join(' ');
+  const values = [commandLine, ...[...env].flat()].join(' ');
   const found =
     PROXY_GUARD.exec(settings)?.[0] ??
     published.find((port) => ON_ONE_ADDRESS.test(port)) ??
@@ -88,7 +106,7 @@ function guardsOf({ name, words, env, mounts, published }: Service, { keys }: Se
 /** Converts a compose file to app tables. `isScoped` adds the project. Throws MESH_ERR_CLI_PROJECT_INVALID. */
 export function draftProject(text: string, file: string, env = process.env, isScoped = false) {
   const converted = convert(text, file, env, isScoped ? undefined : '');
-  const { project, projectFromFolder, services, once, called, notes, guards } = converted;
+  const { compose, project, projectFromFolder, services, once, called, notes, guards } = converted;
   const webs = new Set(
     Map.groupBy(services, ({ image }) => image)
       .values()
@@ -108,7 +126,10 @@ export function draftProject(text: string, file: string, env = process.env, isSc
     const data = dataOf(service, shared.get(service));
     const hasSecretsFromFile =
       file !== '-' && [...secrets.values()].some((one) => one !== undefined);
-    const rest = keys.rest();
+    const secretFiles = converted.secretFiles.get(service) ?? [];
+    reportPackedSecrets(compose, service);
+    reportRest(keys, image === undefined ? 'folder' : 'image', service);
+    const unconverted = [...(index === 0 ? compose.unconverted : []), ...service.unconverted];
     const comments = [
       ...(index === 0 ? notes : []),
       ...(image === undefined
@@ -119,13 +140,13 @@ export function draftProject(text: string, file: string, env = process.env, isSc
       ...service.notes,
       ...[...secrets]
         .filter(([, value]) => value === undefined || !hasSecretsFromFile)
-        .map(([name]) => `Set the secret: mesh secret set ${app} ${name}`),
-      ...(rest.length > 0 ? [`Not converted: ${rest.join(', ')}.`] : []),
+        .map(([name]) => `Set the secret: ${secretCommand(app, name, secretFiles)}`),
     ];
     return {
       app,
       comments: [...new Set(comments)],
       fields: {
+        ...(unconverted.length > 0 && { unconverted: [...new Set(unconverted)] }),
         ...(project && { project, formerName: appName(service.name) }),
         ...(project && projectFromFolder && { projectFromFolder }),
         ...fields,
@@ -134,8 +155,9 @@ export function draftProject(text: string, file: string, env = process.env, isSc
         ...data,
         ...hosts,
         secrets: [...secrets.keys()],
+        ...(secretFiles.length > 0 && { secretFiles }),
         ...(hasSecretsFromFile && { secretsFrom: `${basename(file)}#${service.name}` }),
-        env: Object.fromEntries(service.env),
+        env: escapeVariables(Object.fromEntries(service.env)),
       },
     };
   });
@@ -157,9 +179,9 @@ const isPortless = ({ port, ports, routes }: Service): boolean =>
 function findWebService(same: readonly Service[]): Service | undefined {
   const nameOf = ({ name }: Service) => (same.length > 1 ? name.replaceAll('-', ' ') : '');
   const likely = same
-    .filter((one) => !WORKER.test([nameOf(one), ...one.words].join(' ')))
+    .filter((one) => !WORKER.test(`${nameOf(one)} ${one.commandLine}`.trimEnd()))
     .toSorted((one, other) => Number(mayExit(one)) - Number(mayExit(other)));
-  const serves = (one: Service) => !isPortless(one) || SERVER.test(one.words.join(' '));
+  const serves = (one: Service) => !isPortless(one) || SERVER.test(one.commandLine);
   return likely.find(serves) ?? likely.find(({ words }) => words.length === 0) ?? likely[0];
 }
 
@@ -176,7 +198,8 @@ function exitingFields(service: Service): object {
 function servingFields(service: Service, isWeb: boolean): object {
   const { image, port, secrets, fields, notes } = service;
   const isWorker = isPortless(service);
-  if (fields['type'] === 'tcp' && secrets.size === 0)
+  const hasPassword = [...secrets].some(([name, value = '?']) => looksSecret(name, value));
+  if (fields['type'] === 'tcp' && !hasPassword)
     notes.push('Every program on the server can connect to this service. Give it a password.');
   if (image !== undefined && (!isWorker || isWeb)) {
     if (port === undefined) notes.push("The port is the one in the image's EXPOSE.");
@@ -191,54 +214,65 @@ function servingFields(service: Service, isWeb: boolean): object {
 }
 
 /** An app without instances runs only its release command, before the apps that come after it. */
-function runOnceFields({ image, keys, words, notes }: Service): object {
+function runOnceFields({ image, keys, words, notes, unconverted }: Service): object {
   keys.take('restart', z.string());
   const worker = { type: 'worker', port: undefined, health: undefined, instances: 0 };
   if (image !== undefined) {
     notes.push('This service runs once whenever its image or command changes.');
     return { once: true, ...worker };
   }
-  notes.push(
-    words.length > 0
-      ? 'This service runs once: its release command runs whenever this app changes.'
-      : 'This service runs once, but its command is in the image. Add it: release = ["PROGRAM", "ARGUMENT"]',
-  );
+  if (words.length > 0)
+    notes.push('This service runs once: its release command runs whenever this app changes.');
+  else
+    unconverted.push(
+      'This service runs once, but its command is in the image. Add it: release = ["PROGRAM", "ARGUMENT"].',
+    );
   return { ...worker, release: words };
 }
 
-function hostsOf({ routes, notes }: Service, proxyGuards: readonly string[], claimed: Set<string>) {
+function hostsOf(
+  { routes, notes, unconverted }: Service,
+  proxyGuards: readonly string[],
+  claimed: Set<string>,
+) {
   const { hosts, keepsPath, gate } = routes;
   const guards = [...routes.guards, ...(hosts.length > 0 ? proxyGuards : [])];
   const edge = keepsPath ? { ...gate, keepPath: true } : gate;
   if (guards.length > 0) {
-    notes.push(
+    unconverted.push(
       `No host is published, because the mesh does not apply what may restrict access: ${guards.join(', ')}.`,
-      ...(hosts.length > 0
-        ? [
-            `To publish the app ${gate ? 'without that' : 'to everyone'}: hosts = ${JSON.stringify(hosts)}`,
-          ]
-        : []),
     );
+    if (hosts.length > 0)
+      notes.push(
+        `To publish the app ${gate ? 'without that' : 'to everyone'}: hosts = ${JSON.stringify(hosts)}`,
+      );
     return { edge };
   }
   const { free = [], taken = [] } = Object.groupBy(hosts, (one) =>
     claimed.has(one) ? 'taken' : 'free',
   );
-  if (taken.length > 0) notes.push(`An earlier app already has the host ${taken.join(', ')}.`);
+  if (taken.length > 0)
+    unconverted.push(`An earlier app already has the host ${taken.join(', ')}.`);
   for (const host of free) claimed.add(host);
   return { hosts: free, edge };
 }
 
-function dataOf({ image, mounts, notes }: Service, dataName: string | undefined): object {
+function dataOf(service: Service, dataName: string | undefined): object {
+  const { image, mounts, fields, notes, unconverted } = service;
   const targets = mounts.volumes.map(({ target }) => target);
   if (image !== undefined) {
     for (const { target, isWritten } of mounts.volumes)
-      if (!isWritten) notes.push(`The volume ${target} is no longer read-only.`);
+      if (!isWritten) unconverted.push(`The volume ${target} is no longer read-only.`);
     return { volumes: targets, files: mounts.files };
   }
-  for (const target of targets) notes.push(`Move the contents of ${target} to $MESH_DATA_DIR.`);
+  for (const target of targets)
+    unconverted.push(`The app must keep the files of ${target} in $MESH_DATA_DIR.`);
+  const isWithin = (path: string, folder: string) => `${path}/`.startsWith(`${folder}/`);
+  const build = String(fields['source']);
   for (const [target, source] of Object.entries(mounts.files))
-    notes.push(`${source} is not mounted at ${target}. The app gets the files of its source.`);
+    (isWithin(source, build) || isWithin(build, source) ? notes : unconverted).push(
+      `${source} is not mounted at ${target}. The app gets the files of its source.`,
+    );
   return { data: targets.length > 0 || undefined, dataName };
 }
 
@@ -254,9 +288,9 @@ function dataNames(services: readonly Service[]): ReadonlyMap<Service, string> {
   for (const [source, same] of Map.groupBy(mounts, (one) => one.source)) {
     const all = [...new Set(same.map(({ service }) => service))];
     if (source === undefined || all.length < 2 || !same.some((one) => one.isWritten)) continue;
-    for (const { image, notes } of all)
+    for (const { image, unconverted } of all)
       if (image !== undefined)
-        notes.push(
+        unconverted.push(
           `${all.map(({ name }) => name).join(', ')} no longer share ${source}: an image cannot share a volume.`,
         );
     const users = all.filter(({ image }) => image === undefined);

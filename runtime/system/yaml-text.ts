@@ -7,9 +7,14 @@ const ALIASED_MAX = 1024 * 1024;
 
 /**
  * Throws a YAMLError. The library's checks for duplicate keys and its alias lookup take quadratic
- * time, and its alias limit counts uses instead of size, so both are done here.
+ * time, and its alias limit counts uses instead of size, so both are done here. A value with one of
+ * `keptTags` becomes `{ [tag]: value }`.
  */
-export function parseYaml(text: string, options: Yaml.SchemaOptions = {}): unknown {
+export function parseYaml(
+  text: string,
+  options: Yaml.SchemaOptions = {},
+  keptTags: readonly string[] = [],
+): unknown {
   // Load the parser lazily: few folders have a YAML file, and loading it would delay every
   // deployment.
   const yaml = createRequire(import.meta.url)('yaml') as typeof Yaml;
@@ -52,8 +57,13 @@ export function parseYaml(text: string, options: Yaml.SchemaOptions = {}): unkno
         throw refusal(key.range?.[0] ?? 0, 'DUPLICATE_KEY', 'Map keys must be unique');
       keys.add(key.value);
     }
-    if (yaml.isNode(node) && node.anchor) anchors.set(node.anchor, { node, size: size - before });
-    return node;
+    if (!yaml.isNode(node)) return node;
+    const isTagged = keptTags.includes(node.tag ?? '');
+    const kept = isTagged
+      ? Object.assign(new yaml.YAMLMap(), { items: [new yaml.Pair(node.tag, node)] })
+      : node;
+    if (node.anchor) anchors.set(node.anchor, { node: kept, size: size - before });
+    return kept;
   };
   resolved(document.contents);
   return document.toJS();

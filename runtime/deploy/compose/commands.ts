@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import type { Keys } from './keys.ts';
-import type { Reference } from './variables.ts';
+import type { Hidden, Reference } from './variables.ts';
 
 /** A quoted part, an escape, other text, spaces, or a single character that needs a decision. */
 const PIECE =
@@ -42,14 +42,28 @@ const commandSchema = z.union([
     .pipe(z.custom<{ words: string[]; cut: boolean }>(Boolean, 'has an unclosed quote')),
 ]);
 
-/** Returns the words of `command` or `entrypoint`. */
-export function wordsAt(keys: Keys, key: string, notes: string[]): readonly string[] | undefined {
-  const { words, cut } = keys.take(key, commandSchema) ?? {};
+/** Returns the words of `command` or `entrypoint`, with the hidden values still hidden. */
+export function wordsAt(
+  keys: Keys,
+  key: string,
+  hidden: Hidden,
+  notes: string[],
+): readonly string[] | undefined {
+  const written = keys.take(key, commandSchema);
+  const line = keys.peek(key, z.unknown());
+  // Compose splits a line after it has inserted the values, which may contain spaces or quotes.
+  const revealed = typeof line === 'string' ? hidden.reveal(line) : undefined;
+  const { words, cut } = (revealed === undefined ? undefined : split(revealed)) ?? written ?? {};
   if (cut === true)
     notes.push(
       `Compose runs the ${key} without a shell and ignores everything from the first ;, &, |, < or >. So does this draft.`,
     );
-  return words;
+  if (words === written?.words) return words;
+
+  const known = new Map(written?.words.map((word) => [hidden.reveal(word), word]));
+  return words?.map(
+    (word, at) => known.get(word) ?? hidden.hideValue(`${key.toUpperCase()}_${at + 1}`, word),
+  );
 }
 
 /** Writes words as a shell line. `variableOf` returns the variable that holds a hidden value. */

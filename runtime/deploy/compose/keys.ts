@@ -20,6 +20,12 @@ type Path = string | readonly string[];
 const partsOf = (path: Path): readonly string[] =>
   typeof path === 'string' ? path.split('.') : path;
 
+/** Settings that only repeat what Compose does without them. */
+const DEFAULTS =
+  /^(?:(?:privileged|read_only|external|internal)=(?:false|no|off)|driver=local|network_mode=bridge)$/i;
+const isDefault = (path: readonly string[], value: unknown): boolean =>
+  typeof value === 'string' && DEFAULTS.test(`${path.at(-1)}=${value}`);
+
 export class Keys {
   readonly #fields: Fields;
   readonly #file: string;
@@ -73,7 +79,7 @@ export class Keys {
 
   /** The paths of all values that were not converted. Values are never included. */
   rest(value: unknown = this.#fields, path: readonly string[] = []): string[] {
-    if (value === null || this.#taken.has(path.join('\0'))) return [];
+    if (value === null || isDefault(path, value) || this.#taken.has(path.join('\0'))) return [];
     const isNested = isRecord(value) || (Array.isArray(value) && value.some(isRecord));
     if (!isNested) return Array.isArray(value) && value.length === 0 ? [] : [path.join('.')];
     return Object.entries(value as Fields).flatMap(([key, one]) =>

@@ -37,7 +37,7 @@ function namesOf({ name, keys }: Service): string[] {
 
 function* usesOf(service: Service, find: (host: string) => Service | undefined): Generator<Use> {
   const values = new Map([...service.env, ...service.secrets]);
-  for (const [variable, value = ''] of [...values, ['', service.words.join(' ')] as const])
+  for (const [variable, value = ''] of [...values, ['', service.commandLine] as const])
     for (const { 1: before, 2: host = '', 3: port, index } of value.matchAll(ADDRESS)) {
       const to = find(host);
       const isAddress = port ?? before ?? (ADDRESS_NAME.test(variable) || undefined);

@@ -1,9 +1,9 @@
 /**
- * Loads a compose file with its `.env`, `include`, `extends`, `env_file` and profiles
+ * Loads a compose file with its override file, `.env`, `include`, `extends`, `env_file` and profiles
  * (https://github.com/compose-spec/compose-spec).
  */
 import { existsSync, statSync } from 'node:fs';
-import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
+import { basename, dirname, isAbsolute, join, posix, relative, resolve } from 'node:path';
 import type { YAMLError } from 'yaml';
 import { z } from 'zod';
 import { isRecord } from '../../../machines/kernel/json.ts';
@@ -14,14 +14,23 @@ import { APPS_MAX } from '../../workload/fabric/limits.ts';
 import { assertLimit } from '../apps-file.ts';
 import { parseEnvFile } from '../env-file.ts';
 import { composeError, isTrue, Keys, listOf, type Fields } from './keys.ts';
+import { clearedBy, layerOf, merge, MERGE_TAGS, type Layer } from './merge.ts';
+import { reportRest, type Report } from './unconverted.ts';
 import { Hidden, interpolate, looksSecret, type Reference, type Scope } from './variables.ts';
 
 /** For all files of a project together, and again for what `extends` and variables add to them. */
 const BYTES_MAX = 1024 * 1024;
 const DEPTH_MAX = 32;
 
+const DEFAULT_FILE = /^(?:docker-)?compose\.ya?ml$/;
+/** Compose merges the first of these that exists. */
+const OVERRIDE_FILES = ['compose', 'docker-compose'].flatMap((name) => [
+  `${name}.override.yml`,
+  `${name}.override.yaml`,
+]);
+
 /** Paths are relative to the folder of the first file. */
-export interface Compose {
+export interface Compose extends Report {
   readonly folder: string;
   /** The project's name, as Docker Compose determines it. */
   readonly name: string;
@@ -30,15 +39,18 @@ export interface Compose {
   readonly services: ReadonlyMap<string, Keys>;
   /** The top-level `configs` and `secrets` that are files, by `KIND.NAME`. */
   readonly files: ReadonlyMap<string, string>;
+  /** The top-level `secrets` that come from a variable, by name. */
+  readonly secretValues: ReadonlyMap<string, string | undefined>;
+  /** The absolute paths of the env files that were read. */
+  readonly envFiles: ReadonlySet<string>;
   readonly hidden: Hidden;
-  /** Messages about the project as a whole. */
-  readonly notes: ReadonlySet<string>;
 }
 
 interface Loading extends Omit<Compose, 'name' | 'isNamedByFolder'> {
   readonly services: Map<string, Keys>;
   readonly files: Map<string, string>;
-  readonly notes: Set<string>;
+  readonly secretValues: Map<string, string | undefined>;
+  readonly envFiles: Set<string>;
   readonly count: (bytes: number, kind?: 'read' | 'added') => void;
 }
 
@@ -77,33 +89,37 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
     services: new Map(),
     files: new Map(),
     hidden: new Hidden(),
-    notes: new Set(),
+    secretValues: new Map(),
+    envFiles: new Set(),
+    notes: [],
+    unconverted: [],
     count: (more, kind = 'read') => assertLimit(file, (bytes[kind] += more), BYTES_MAX, 'bytes'),
   };
   const shell: Scope = (name) => (Object.hasOwn(env, name) ? env[name] : undefined);
   const outer = { file, folder: loading.folder, scope: shell, hasEnvFile: false, depth: 0 };
   const context = withEnvFiles(loading, outer, undefined);
   loading.count(Buffer.byteLength(source));
-  const document = documentOf(loading, source, context);
-  const own = new Keys(withValues(loading, { name: document['name'] }, context, []), file);
+  const documents = [
+    documentOf(source, file),
+    ...overridesOf(loading, context).map((path) =>
+      documentOf(read(loading, path, context), path, true),
+    ),
+  ];
+  const written = documents.findLast(({ fields }) => fields['name'])?.fields['name'];
+  const own = new Keys(withValues(loading, { name: written }, context, []), file);
   const project = context.scope('COMPOSE_PROJECT_NAME') ?? own.peek('name', text);
   const projectName = project ?? basename(resolve(dirname(file)));
   // Compose offers the project's name as a variable, without the characters that it does not allow.
   const normalized = projectName.toLowerCase().replaceAll(/^[^a-z\d]+|[^\w-]/g, '');
   const scope: Scope = (name) =>
     name === 'COMPOSE_PROJECT_NAME' ? normalized : context.scope(name);
-  addProject(loading, [document], { ...context, scope });
-  const override = file.replace(/\.(ya?ml)$/, '.override.$1');
-  if (override !== file && existsSync(override))
-    loading.notes.add(
-      `${override} is not merged. To include it: docker compose config > merged.yaml && mesh convert merged.yaml`,
-    );
+  addProject(loading, documents, { ...context, scope });
   const active = context.scope('COMPOSE_PROFILES')?.split(/[\s,]+/) ?? [];
   for (const [name, keys] of loading.services) {
     const profiles = keys.take('profiles', z.array(text)) ?? [];
     if (profiles.length === 0 || ['*', ...profiles].some((one) => active.includes(one))) continue;
     loading.services.delete(name);
-    loading.notes.add(
+    loading.notes.push(
       `The service ${name} is left out, because its profile is not active. To include it, set COMPOSE_PROFILES=${profiles[0]}.`,
     );
   }
@@ -114,11 +130,28 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
   };
 }
 
+/** The files that `docker compose` merges into the first one. It merges none into a file that it gets with `-f`. */
+function overridesOf(loading: Loading, { file, folder, scope }: FileContext): string[] {
+  const listed = scope('COMPOSE_FILE') || undefined;
+  const [first, ...others] = listed?.split(scope('COMPOSE_PATH_SEPARATOR') || ':') ?? [];
+  if (first !== undefined && resolve(folder, first) === resolve(file))
+    return others.map((path) => at(folder, path));
+  if (!DEFAULT_FILE.test(basename(file))) return [];
+  if (first === undefined)
+    return OVERRIDE_FILES.map((name) => join(folder, name))
+      .filter(existsSync)
+      .slice(0, 1);
+  loading.unconverted.push(`COMPOSE_FILE makes Compose start with ${first}, so convert that file.`);
+  return [];
+}
+
 function read(loading: Loading, path: string, { file }: FileContext): string {
   const stat = statSync(path, { throwIfNoEntry: false });
   if (stat?.isFile() !== true) throw composeError(file, `${path} is not a file on this computer`);
   loading.count(stat.size + 1);
-  return readSavedText(path);
+  const content = readSavedText(path);
+  if (content.includes('\0')) throw composeError(file, `${path} contains a NUL character`);
+  return content;
 }
 
 /** Adds the variables of a file to `all`. Its values can refer to those of earlier files. */
@@ -129,7 +162,8 @@ function addVariables(
   all: Map<string, string>,
 ) {
   const { variables, notes } = parseEnvFile(read(loading, path, context), path, context.scope, all);
-  for (const note of notes) loading.notes.add(note);
+  loading.envFiles.add(resolve(path));
+  for (const note of notes) loading.notes.push(note);
   for (const [name, value] of Object.entries(variables)) all.set(name, value);
 }
 
@@ -150,11 +184,15 @@ function withEnvFiles(
   };
 }
 
-function documentOf(loading: Loading, source: string, { file }: FileContext): Fields {
+function documentOf(source: string, file: string, isOverride = false): Layer {
   let document: unknown;
   try {
     // Keep values as written, so that 1.10 does not become 1.1.
-    document = parseYaml(source, { schema: 'failsafe', customTags: ['null'], merge: true });
+    document = parseYaml(
+      source,
+      { schema: 'failsafe', customTags: ['null'], merge: true },
+      MERGE_TAGS,
+    );
   } catch (error) {
     // Use only the first line of the message, because the rest quotes the file.
     const { message, linePos } = error as YAMLError;
@@ -163,11 +201,12 @@ function documentOf(loading: Loading, source: string, { file }: FileContext): Fi
       message.replace(/:?\n[^]*/, '') + pasteHintFor(source, linePos?.[0].line ?? 0),
     );
   }
-  if (/: +!(?:reset|override)\b/.test(source))
-    loading.notes.add(`The tags !reset and !override in ${file} are not applied.`);
-  if (!isRecord(document) || !isRecord(document['services'] ?? (document['include'] && {})))
+  if (isOverride) document ??= {};
+  const layer = isRecord(document) ? layerOf(document) : undefined;
+  const { services, include } = layer?.fields ?? {};
+  if (layer === undefined || !isRecord(services ?? ((include || isOverride) && {})))
     throw composeError(file, 'services: must be a map of services');
-  return document;
+  return layer;
 }
 
 const at = (folder: string, path: string): string => (isAbsolute(path) ? path : join(folder, path));
@@ -178,46 +217,60 @@ function enter(context: FileContext, file: string, folder = dirname(file)): File
 }
 
 /** Adds the services of `documents`, which are merged, and of the projects that they include. */
-function addProject(loading: Loading, documents: readonly Fields[], context: FileContext): void {
-  const services = new Map<string, unknown>();
+function addProject(loading: Loading, documents: readonly Layer[], context: FileContext): void {
+  let merged: Fields = {};
   for (const document of documents) {
-    const { services: written, ...rest } = document;
+    const { services: written, ...rest } = document.fields;
     const others = Object.entries(rest).filter(([key]) => !/^(?:x-|version$|name$)/.test(key));
-    const top = new Keys(
-      withValues(loading, Object.fromEntries(others), context, []),
-      context.file,
-    );
-    for (const one of top.take('include', z.array(includeSchema)) ?? []) {
-      const paths = one.path.map((path) => at(context.folder, path));
-      const folder = one.project_directory && at(context.folder, one.project_directory);
-      const envFiles = one.env_file?.map((path) => at(context.folder, path));
-      const inner = withEnvFiles(loading, enter(context, paths[0] ?? '', folder), envFiles);
-      const parts = paths.map((file) =>
-        documentOf(loading, read(loading, file, context), { ...inner, file }),
-      );
-      addProject(loading, parts, inner);
-    }
-    for (const kind of ['configs', 'secrets'])
-      for (const name of top.namesIn(kind)) {
-        const path = top.take([kind, name, 'file'], text);
-        if (path) loading.files.set(`${kind}.${name}`, rebased(loading, context, path));
-      }
-    const unused = top.rest().filter((key) => !/^(?:volumes|networks)\.[^.]+\.name$/.test(key));
-    if (unused.length > 0)
-      loading.notes.add(`Not converted in ${context.file}: ${unused.join(', ')}.`);
-    for (const name of Object.keys(written ?? {}))
-      services.set(name, merge(services.get(name), serviceIn(loading, document, name, context)));
+    const services = Object.keys(written ?? {}).map((name) => [
+      name,
+      serviceIn(loading, document, name, context),
+    ]);
+    merged = merge(clearedBy(document, merged), {
+      ...withValues(loading, Object.fromEntries(others), context, []),
+      services: Object.fromEntries(services),
+    }) as Fields;
   }
-  for (const [name, service] of services) {
+
+  const { services, ...others } = merged;
+  const top = new Keys(others, context.file);
+  for (const one of top.take('include', z.array(includeSchema)) ?? []) {
+    const paths = one.path.map((path) => at(context.folder, path));
+    const folder = one.project_directory && at(context.folder, one.project_directory);
+    const envFiles = one.env_file?.map((path) => at(context.folder, path));
+    const inner = withEnvFiles(loading, enter(context, paths[0] ?? '', folder), envFiles);
+    const parts = paths.map((file, nth) => documentOf(read(loading, file, context), file, nth > 0));
+    addProject(loading, parts, inner);
+  }
+  addDefinitions(loading, top, context);
+  reportRest(top, 'project', loading);
+
+  for (const [name, service] of Object.entries(services as Record<string, Fields>)) {
     if (loading.services.has(name))
       throw composeError(context.file, `the service ${name} is also defined by an included file`);
-    const keys = new Keys(withEnvironment(loading, service as Fields, context), context.file, name);
-    loading.services.set(name, keys);
+    const whole = withEnvironment(loading, withBuildContext(loading, service, context), context);
+    loading.services.set(name, new Keys(whole, context.file, name));
     assertLimit(context.file, loading.services.size, APPS_MAX, 'services');
   }
 }
 
-/** Interpolates all strings. Secrets stay hidden where they would reach the project file. */
+/** Reads the top-level keys that services refer to. */
+function addDefinitions(loading: Loading, top: Keys, context: FileContext): void {
+  for (const kind of ['volumes', 'networks'])
+    for (const name of top.namesIn(kind)) top.take([kind, name, 'name'], text);
+  for (const kind of ['configs', 'secrets'])
+    for (const name of top.namesIn(kind)) {
+      const path = top.take([kind, name, 'file'], text);
+      if (path) loading.files.set(`${kind}.${name}`, rebased(loading, context, path));
+      const variable = kind === 'secrets' && top.take([kind, name, 'environment'], text);
+      if (variable) loading.secretValues.set(name, context.scope(variable));
+    }
+}
+
+/** The places where a value can be a secret. An image, a port, a path or a limit is written as it is. */
+const MAY_BE_SECRET = /^(?:environment|command|entrypoint|healthcheck\.test|labels)(?:\.|$)/;
+
+/** Interpolates all strings. Values that may be secrets stay hidden. */
 function withValues(
   loading: Loading,
   value: Fields,
@@ -226,14 +279,15 @@ function withValues(
 ): Fields {
   const visit = (one: unknown, keys: readonly string[]): unknown => {
     if (Array.isArray(one)) return one.map((item) => visit(item, keys));
-    if (isRecord(one))
-      return Object.fromEntries(Object.entries(one).map(([k, v]) => [k, visit(v, [...keys, k])]));
-    if (typeof one !== 'string') return one;
-    const hides = /^(?:environment|command|entrypoint|healthcheck)$/.test(keys[path.length] ?? '');
+    if (typeof one !== 'string' && !isRecord(one)) return one;
     try {
-      if (one.includes('\0')) throw new SyntaxError('contains a NUL character');
+      if ((typeof one === 'string' ? one : Object.keys(one).join()).includes('\0'))
+        throw new SyntaxError('contains a NUL character');
+      if (typeof one !== 'string')
+        return Object.fromEntries(Object.entries(one).map(([k, v]) => [k, visit(v, [...keys, k])]));
+      const place = keys.slice(path.length).join('.');
       return interpolate(one, context.scope, (found) =>
-        resolveReference(loading, found, context, hides),
+        resolveReference(loading, found, context, place),
       );
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
@@ -247,61 +301,95 @@ function resolveReference(
   loading: Loading,
   reference: Reference,
   context: FileContext,
-  hides: boolean,
+  place: string,
 ): string {
-  const { name, value, isRequired } = reference;
+  const { name, value, isRequired, isExternal } = reference;
   loading.count(value?.length ?? 0, 'added');
-  if (value !== undefined)
-    return hides && looksSecret(name, value) ? loading.hidden.hide(reference) : value;
-  if (hides && (isRequired || !context.hasEnvFile)) return loading.hidden.hide(reference);
+  const hides = MAY_BE_SECRET.test(place);
+  if (value !== undefined) {
+    const isSecret = isExternal ? name !== 'COMPOSE_PROJECT_NAME' : looksSecret(name, value);
+    return hides && isSecret && value !== '' ? loading.hidden.hide(reference) : value;
+  }
+  // A secret can be set later, but a label cannot.
+  if (hides && !place.startsWith('labels') && (isRequired || !context.hasEnvFile))
+    return loading.hidden.hide(reference);
   if (isRequired) throw new SyntaxError(`requires ${name}; set it in .env`);
-  loading.notes.add(`The variable ${name} is not set, so it is empty. Set it in .env.`);
+  loading.notes.push(`The variable ${name} is not set, so it is empty. Set it in .env.`);
   return '';
 }
 
-/** Makes a path relative to the first file. URLs and paths of the host stay as they are. */
+/** Makes a path relative to the first file. Paths of the host stay as they are, and URLs lose their credentials. */
 function rebased(loading: Loading, { folder }: FileContext, path: string): string {
-  if (/^[/~]|:\/\/|^git@/.test(path)) return path;
+  if (/^[/~]|:\/\/|^git@/.test(path)) return path.replace(/(?<=:\/\/)[^/]*@/, '');
   const inner = relative(loading.folder, resolve(folder, path));
   return inner === '' ? '.' : /^\.\.(?:\/|$)/.test(inner) ? inner : `./${inner}`;
 }
 
 /** Returns a service in its long form, merged with the one that it extends. */
-function serviceIn(loading: Loading, document: Fields, name: string, context: FileContext): Fields {
-  const services = document['services'] as Fields;
+function serviceIn(loading: Loading, document: Layer, name: string, context: FileContext): Fields {
+  const services = (document.fields['services'] ?? {}) as Fields;
   const written = Object.hasOwn(services, name) ? services[name] : undefined;
   if (!isRecord(written)) throw composeError(context.file, `services.${name}: must be a service`);
   loading.count(JSON.stringify(written).length / 4, 'added');
-  const { extends: base, ...own } = withValues(loading, written, context, ['services', name]);
-  const service = longForm(own, context, (path) => rebased(loading, context, path));
-  const from = new Keys({ extends: base }, context.file, name).take('extends', extendsSchema);
-  const defaults = service['build'] ? { build: { context: rebased(loading, context, '.') } } : {};
-  if (from === undefined) return merge(defaults, service) as Fields;
+  const { extends: parent, ...own } = withValues(loading, written, context, ['services', name]);
+  const service = longForm(loading, own, context);
+  const from = new Keys({ extends: parent }, context.file, name).take('extends', extendsSchema);
+  if (from === undefined) return service;
+
   const inner = from.file
     ? enter(context, at(context.folder, from.file))
     : enter(context, context.file, context.folder);
-  const other = from.file
-    ? documentOf(loading, read(loading, inner.file, context), inner)
-    : document;
-  return merge(defaults, merge(serviceIn(loading, other, from.service, inner), service)) as Fields;
+  const other = from.file ? documentOf(read(loading, inner.file, context), inner.file) : document;
+  const base = withBuildContext(loading, serviceIn(loading, other, from.service, inner), inner);
+  return merge(clearedBy(document, base, ['services', name]), service) as Fields;
 }
 
-/** Converts a list of `NAME=VALUE` or of names to a map. */
-const mapOf = (list: unknown, absent: (name: string) => unknown): unknown =>
-  Array.isArray(list) && list.every((one) => typeof one === 'string')
-    ? Object.fromEntries(
-        list.map((line) => {
-          const [name = '', ...rest] = line.split('=');
-          return [name, rest.length > 0 ? rest.join('=') : absent(name)];
-        }),
-      )
-    : list;
+const withBuildContext = (loading: Loading, service: Fields, context: FileContext): Fields =>
+  service['build']
+    ? (merge({ build: { context: rebased(loading, context, '.') } }, service) as Fields)
+    : service;
 
-function longForm(service: Fields, context: FileContext, rebase: (path: string) => string): Fields {
+/** Converts a list of `NAME=VALUE` or of names to a map. A variable may hold a name, or a whole entry. */
+function mapOf(hidden: Hidden, list: unknown, absent: unknown): unknown {
+  if (!Array.isArray(list) || !list.every((one) => typeof one === 'string')) return list;
+  const entries = list.map((line) => {
+    const [written = '', ...rest] = line.split('=');
+    const [name = '', ...inner] = (hidden.reveal(written) ?? hidden.describe(written)).split('=');
+    const value = inner.length > 0 ? [hidden.hideValue(name, inner.join('=')), ...rest] : rest;
+    return [name, value.length > 0 ? value.join('=') : absent];
+  });
+  return Object.fromEntries(entries);
+}
+
+const mapValues = (map: unknown, change: (name: string, value: unknown) => unknown): unknown =>
+  isRecord(map)
+    ? Object.fromEntries(Object.entries(map).map(([name, value]) => [name, change(name, value)]))
+    : map;
+
+/** Of the labels that reach a project file, these can hold a secret: password hashes, and a path that nobody can guess. */
+const SECRET_LABEL = /\.basicauth\.users$/i;
+const SECRET_PATH = /(PathPrefix\([^()]*\))/;
+
+function revealLabel(hidden: Hidden, name: string, value: unknown): unknown {
+  if (typeof value !== 'string' || SECRET_LABEL.test(name)) return value;
+  const parts = value.split(SECRET_PATH);
+  return parts.map((part, nth) => (nth % 2 === 0 ? hidden.reveal(part) : part)).join('');
+}
+
+/** The long form of a service's `configs` or `secrets`. */
+const withTargets = (list: unknown, folder: string): unknown =>
+  Array.isArray(list) &&
+  list.map((one: unknown) => {
+    const long: Fields = isRecord(one) ? one : { source: one };
+    return { ...long, target: posix.resolve(folder, String(long['target'] ?? long['source'])) };
+  });
+
+function longForm(loading: Loading, service: Fields, context: FileContext): Fields {
   const { build, volumes, env_file: files, environment, labels, depends_on, networks } = service;
+  const { hidden } = loading;
   const withPath = (one: unknown, key: string, isPath?: (path: string) => boolean): unknown =>
     isRecord(one) && typeof one[key] === 'string' && (isPath?.(one[key]) ?? true)
-      ? { ...one, [key]: rebase(one[key]) }
+      ? { ...one, [key]: rebased(loading, context, one[key]) }
       : one;
   const mount = (one: unknown): unknown => {
     if (typeof one !== 'string') return one;
@@ -309,7 +397,10 @@ function longForm(service: Fields, context: FileContext, rebase: (path: string) 
     if (target === undefined) return { target: source };
     return { source, target, read_only: String(mode.split(',').includes('ro')) };
   };
-  const variables = mapOf(environment, () => null);
+  const passedOn = (name: string): string | null => {
+    const value = context.scope(name);
+    return value === undefined ? null : hidden.hideValue(name, value);
+  };
   const long = {
     build: withPath(typeof build === 'string' ? { context: build } : build, 'context'),
     volumes: Array.isArray(volumes)
@@ -322,32 +413,14 @@ function longForm(service: Fields, context: FileContext, rebase: (path: string) 
       files &&
       [files].flat().map((one) => withPath(typeof one === 'string' ? { path: one } : one, 'path')),
     // A variable without a value gets it from the shell or `.env`.
-    environment: isRecord(variables)
-      ? Object.fromEntries(
-          Object.entries(variables).map(([name, value]) => [
-            name,
-            value ?? context.scope(name) ?? null,
-          ]),
-        )
-      : variables,
-    labels: mapOf(labels, () => ''),
-    depends_on: mapOf(depends_on, () => ({})),
-    networks: mapOf(networks, () => null),
+    environment: mapValues(mapOf(hidden, environment, null), (name, one) => one ?? passedOn(name)),
+    labels: mapValues(mapOf(hidden, labels, ''), (name, one) => revealLabel(hidden, name, one)),
+    depends_on: mapOf(hidden, depends_on, { condition: 'service_started' }),
+    networks: mapOf(hidden, networks, null),
+    configs: withTargets(service['configs'], '/'),
+    secrets: withTargets(service['secrets'], '/run/secrets'),
   };
   return { ...service, ...Object.fromEntries(Object.entries(long).filter(([, one]) => one)) };
-}
-
-/** Maps are merged and lists are joined, except commands. A later mount replaces an earlier one. */
-function merge(base: unknown, own: unknown, key = ''): unknown {
-  if (isRecord(base) && isRecord(own)) {
-    const both = Object.entries(own).map(([name, one]) => [name, merge(base[name], one, name)]);
-    return { ...base, ...Object.fromEntries(both) };
-  }
-  if (!Array.isArray(base) || !Array.isArray(own) || /^(?:command|entrypoint|test)$/.test(key))
-    return own;
-  const idOf = (one: unknown): string =>
-    JSON.stringify(key === 'volumes' && isRecord(one) ? one['target'] : one);
-  return [...new Map([...base, ...own].map((one) => [idOf(one), one])).values()];
 }
 
 /** Replaces `env_file` with its variables. Those of `environment` take precedence. */
@@ -359,16 +432,20 @@ function withEnvironment(loading: Loading, service: Fields, context: FileContext
     const file = at(loading.folder, path);
     if (!existsSync(file)) {
       if (isTrue(required))
-        loading.notes.add(`The env_file ${file} does not exist. Create it, and convert again.`);
+        loading.unconverted.push(
+          `The env_file ${file} does not exist. Create it, and convert again.`,
+        );
     } else if (format === 'raw') {
+      loading.envFiles.add(resolve(file));
       const lines = read(loading, file, context).matchAll(/^([^#=\s]+)=(.*)/gm);
       for (const [, name = '', value = ''] of lines) variables.set(name, value);
     } else addVariables(loading, file, context, variables);
   }
-  const all = merge(Object.fromEntries(variables), environment ?? {});
+  const hidden = [...variables].map(([name, one]) => [name, loading.hidden.hideValue(name, one)]);
+  const all = merge(Object.fromEntries(hidden), environment ?? {}, 'environment');
   if (!isRecord(all) || !context.hasEnvFile) return { ...rest, environment: all };
   const unset = Object.keys(all).filter((name) => all[name] === null);
-  if (unset.length > 0) loading.notes.add(`Not set in .env, so left out: ${unset.join(', ')}.`);
+  if (unset.length > 0) loading.notes.push(`Not set in .env, so left out: ${unset.join(', ')}.`);
   const set = Object.entries(all).filter(([, value]) => value !== null);
   return { ...rest, environment: Object.fromEntries(set) };
 }

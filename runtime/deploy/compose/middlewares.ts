@@ -47,10 +47,17 @@ export function readMiddlewares(list: string, all: Labels): Middlewares {
       const setting = label.slice(prefix.length).toLowerCase();
       const field = RESTRICTIONS.get(setting);
       const entries = entriesIn(value);
+      // Password hashes from an env file must not reach the project file.
+      const isHidden = value.includes('\0');
       if (setting === 'chain.middlewares' && entries.length > 0) {
         for (const entry of entries) names.add(entry);
         converted.push(label);
-      } else if (field && !gate[field] && gateFields[field].safeParse(entries).success) {
+      } else if (
+        field &&
+        !gate[field] &&
+        !isHidden &&
+        gateFields[field].safeParse(entries).success
+      ) {
         gate[field] = entries;
         converted.push(label);
       } else if (HARMLESS.test(setting)) others.push([label, value]);

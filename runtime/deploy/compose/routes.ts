@@ -176,7 +176,7 @@ function caddyRoutes(keys: Keys): Routes {
   return { hosts, guards, port, keepsPath: true };
 }
 
-/** `invalid` lists the hosts that the mesh cannot route. */
+/** `invalid` lists the hosts that the mesh cannot route, or whose path is hidden. */
 export function routesOf(
   keys: Keys,
   env: ReadonlyMap<string, string | null>,
@@ -185,7 +185,10 @@ export function routesOf(
   const all = [traefikRoutes(keys, allLabels), nginxProxyRoutes(env), caddyRoutes(keys)];
   const { valid = [], invalid = [] } = Object.groupBy(
     all.flatMap(({ hosts }) => hosts),
-    (host) => (hostClaimSchema.safeParse(parseHostClaim(host)).success ? 'valid' : 'invalid'),
+    (host) =>
+      !host.includes('\0') && hostClaimSchema.safeParse(parseHostClaim(host)).success
+        ? 'valid'
+        : 'invalid',
   );
   return {
     hosts: [...new Set(valid.map(parseHostClaim).map(formatHostClaim))],

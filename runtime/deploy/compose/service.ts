@@ -5,13 +5,14 @@ import { variables } from '../../workload/fabric/arguments.schema.ts';
 import { checkedPort, mainPort } from '../image-ports.ts';
 import { START_TIMEOUT_MS } from '../image-source.ts';
 import { shellLine, wordsAt } from './commands.ts';
-import { isTrue, type Keys } from './keys.ts';
+import { isTrue, listOf, type Keys } from './keys.ts';
 import type { Compose } from './load.ts';
 import { mountsOf, type Mounts } from './mounts.ts';
 import { parsePort, routesOf, type Routes } from './routes.ts';
+import type { Report } from './unconverted.ts';
 import { looksSecret, type Reference } from './variables.ts';
 
-export interface Service {
+export interface Service extends Report {
   readonly name: string;
   readonly app: string;
   readonly keys: Keys;
@@ -32,8 +33,9 @@ export interface Service {
   readonly secrets: Map<string, string | undefined>;
   /** The entry point and the command together, with references in place of secrets. */
   readonly words: readonly string[];
+  /** The same words with their values. It must not be written anywhere. */
+  readonly commandLine: string;
   readonly fields: Record<string, unknown>;
-  readonly notes: string[];
 }
 
 /** Images that do not speak HTTP, with their port. */
@@ -50,6 +52,8 @@ const TCP_IMAGES: readonly (readonly [RegExp, number])[] = [
 ];
 const STOP_SIGNAL = /^(?:SIG)?(TERM|INT|QUIT|USR1|USR2|WINCH)$/;
 const HOUR_MS = 3_600_000;
+/** The folders that stay writable in a read-only container. */
+const TEMPORARY = /^\/(?:run|tmp|var\/run|var\/tmp)\/?(?::|$)/;
 /** Variables that only configure nginx-proxy and its companion. */
 const PROXY_VARIABLES = /^(?:VIRTUAL_(?:HOST|PORT|PATH|DEST)|LETSENCRYPT_HOST)$/;
 
@@ -78,7 +82,9 @@ export function serviceOf(
   keys: Keys,
   allLabels: ReadonlyMap<string, string>,
 ): Service {
-  const notes: string[] = [];
+  const report: Report = { notes: [], unconverted: [] };
+  const { notes, unconverted } = report;
+  const { hidden } = compose;
   const build = keys.take('build.context', text);
   const tag = keys.take('image', text);
   const image = build === undefined ? tag : undefined;
@@ -86,12 +92,19 @@ export function serviceOf(
   const [, usualPort] = TCP_IMAGES.find(([one]) => one.test(kind)) ?? [];
   const all = variablesOf(keys, compose);
   const plain = new Map([...all].map(([key, { value }]) => [key, value ?? null]));
+  if (plain.get('VIRTUAL_PATH'))
+    plain.set('VIRTUAL_PATH', all.get('VIRTUAL_PATH')?.written ?? null);
   const { invalid, ...routes } = routesOf(keys, plain, allLabels);
-  if (invalid.length > 0) notes.push(`These hosts cannot be routed: ${invalid.join(', ')}.`);
-  const { ports, published, isUdp } = portsOf(keys, notes);
+  if (invalid.length > 0)
+    unconverted.push(
+      `These hosts are left out: ${invalid.map((one) => hidden.describe(one)).join(', ')}.`,
+    );
+  const { ports, published, isUdp } = portsOf(keys, report);
   if (!['', '/'].includes(plain.get('VIRTUAL_DEST') ?? ''))
-    notes.push('VIRTUAL_DEST is not converted: the mesh can only keep or strip a path.');
-  const test = JSON.stringify(keys.peek('healthcheck.test', z.unknown()) ?? '');
+    unconverted.push('VIRTUAL_DEST is not converted: the mesh can only keep or strip a path.');
+  const revealed = (words: readonly string[]): string =>
+    words.map((word) => hidden.reveal(word) ?? hidden.describe(word)).join(' ');
+  const test = revealed(keys.peek('healthcheck.test', listOf(text)) ?? []);
   // RabbitMQ's management port is often the only one that is published.
   const declared = ports.includes(usualPort ?? 0) ? [] : ports.filter((one) => one !== 15_672);
   const checked = usualPort ? undefined : (parsePort(plain.get('PORT') ?? '') ?? checkedPort(test));
@@ -104,42 +117,49 @@ export function serviceOf(
     )
       continue;
     else if (!variables.safeParse({ [key]: value ?? '' }).success || (!image && /\W/.test(key)))
-      notes.push(`The variable ${key} cannot be set here.`);
+      (key === 'PORT' ? notes : unconverted).push(`The variable ${key} cannot be set here.`);
     else if (isSecret || value === undefined) secrets.set(key, value);
     else env.set(key, value);
 
   const variableOf = (reference: Reference): string => {
-    const value = reference.value && compose.hidden.reveal(reference.value);
+    const value = reference.value && hidden.reveal(reference.value);
     const isFree = (key: string): boolean =>
       variables.safeParse({ [key]: '' }).success &&
       !env.has(key) &&
       (!secrets.has(key) || secrets.get(key) === value);
-    let key = reference.name.slice(0, 100);
+    // The service did not have this variable, and a name such as HOME or DEBUG would affect it.
+    const name = reference.name.slice(0, 100);
+    const isHarmless = value === undefined || secrets.has(name) || looksSecret(name, value);
+    let key = isHarmless ? name : `COMPOSE_${name}`;
     for (let nth = 1; !isFree(key); nth++) key = `COMPOSE_${nth}`;
     secrets.set(key, value);
     return key;
   };
   const lineOf = (words: readonly string[]): string =>
     shellLine(
-      words.map((word) => compose.hidden.partsOf(word)),
+      words.map((word) => hidden.partsOf(word)),
       variableOf,
     );
   const withSecrets = (words: readonly string[]): string[] =>
     words.map((word) =>
-      compose.hidden
+      hidden
         .partsOf(word)
         .map((part) => (typeof part === 'string' ? part : `{secret:${variableOf(part)}}`))
         .join(''),
     );
 
-  const entrypoint = wordsAt(keys, 'entrypoint', notes);
-  const command = wordsAt(keys, 'command', notes);
+  // The name of a program is no secret.
+  const entrypoint = wordsAt(keys, 'entrypoint', hidden, notes)?.map((word, at) =>
+    at === 0 ? (hidden.reveal(word) ?? word) : word,
+  );
+  const command = wordsAt(keys, 'command', hidden, notes);
   const whole = [...(entrypoint ?? []), ...(command ?? [])];
-  const isOptions = whole[0]?.startsWith('-') === true;
+  const commandLine = revealed(whole);
+  const isOptions = commandLine.startsWith('-');
   const start = (): object => {
     if (image === undefined) {
       if (!isOptions) return { command: lineOf(whole) || undefined };
-      notes.push(`Set command: the Dockerfile's ENTRYPOINT, followed by ${lineOf(whole)}`);
+      unconverted.push(`Set command: the Dockerfile's ENTRYPOINT, followed by ${lineOf(whole)}`);
       return {};
     }
     return {
@@ -159,16 +179,17 @@ export function serviceOf(
     instances: keys.convert('deploy.replicas', parseCount) ?? keys.convert('scale', parseCount),
     health: image === undefined ? undefined : healthOf(keys, withSecrets),
     nutrients: limitsOf(keys),
+    security: image && securityOf(keys),
     shmBytes: image && keys.convert('shm_size', (one) => sizeBytes(one) || undefined),
   };
   keys.convert('restart', (policy) => /^(?:always|unless-stopped)$/.exec(policy) ?? undefined);
-  const mounts = mountsOf(keys, compose, image === undefined ? (build ?? '.') : undefined, notes);
+  const mounts = mountsOf(keys, compose, image === undefined ? (build ?? '.') : undefined, report);
   const isPlain = !whole.some((word) => word.includes('\0'));
   const folderCommand = () =>
     isOptions ? [] : isPlain ? whole : ['sh', '-c', `exec ${lineOf(whole)}`];
   const words = image === undefined ? folderCommand() : withSecrets(whole);
-  const found = { port, ports, isUdp, routes, mounts, env, secrets, words, fields, notes };
-  return { name, app, keys, image, published, ...found };
+  const found = { port, ports, isUdp, routes, mounts, env, secrets, words, commandLine, fields };
+  return { name, app, keys, image, published, ...found, ...report };
 }
 
 function variablesOf(keys: Keys, { hidden }: Compose) {
@@ -176,13 +197,19 @@ function variablesOf(keys: Keys, { hidden }: Compose) {
   return new Map(
     Object.entries(written).map(([name, one]) => {
       const value = one === null ? undefined : hidden.reveal(one);
-      return [name, { value, isSecret: value !== one || looksSecret(name, value ?? '') }];
+      return [
+        name,
+        { written: one, value, isSecret: value !== one || looksSecret(name, value ?? '') },
+      ];
     }),
   );
 }
 
 /** Returns the ports inside the container. */
-function portsOf(keys: Keys, notes: string[]): Pick<Service, 'ports' | 'published' | 'isUdp'> {
+function portsOf(
+  keys: Keys,
+  { notes, unconverted }: Report,
+): Pick<Service, 'ports' | 'published' | 'isUdp'> {
   const long = z
     .object({
       target: text,
@@ -215,7 +242,7 @@ function portsOf(keys: Keys, notes: string[]): Pick<Service, 'ports' | 'publishe
     .map((entry) => /\b(\d{1,5})(?:-(\d{1,5}))?\/udp$/i.exec(entry))
     .filter((range) => range !== null);
   if (udp.length > 0)
-    notes.push(
+    unconverted.push(
       `The mesh forwards no UDP, so nothing reaches ${udp.map(([range]) => range).join(', ')}.`,
     );
   const isUdp = (port = 0): boolean =>
@@ -242,6 +269,17 @@ function healthOf(keys: Keys, withSecrets: (words: string[]) => string[]): objec
     failuresMax,
     startTimeoutMs: limitMs > START_TIMEOUT_MS ? Math.min(HOUR_MS, limitMs) : undefined,
   });
+}
+
+/** A read-only container can have no other temporary folders than the usual ones. */
+function securityOf(keys: Keys): object | undefined {
+  const mounted = keys
+    .namesIn('volumes')
+    .filter((at) => keys.peek(['volumes', at, 'type'], text) === 'tmpfs')
+    .map((at) => keys.peek(['volumes', at, 'target'], text) ?? '');
+  const temporary = [...mounted, ...(keys.peek('tmpfs', listOf(text)) ?? [])];
+  if (!temporary.every((path) => TEMPORARY.test(path))) return undefined;
+  return keys.convert('read_only', (one) => (isTrue(one) ? { read_only_fs: true } : undefined));
 }
 
 function limitsOf(keys: Keys): object {

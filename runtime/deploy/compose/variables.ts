@@ -13,6 +13,8 @@ export interface Reference {
   readonly value: string | undefined;
   /** True for `${NAME:?message}`. */
   readonly isRequired: boolean;
+  /** True if the value comes from the shell or an env file, and not from a default. */
+  readonly isExternal: boolean;
 }
 
 const NESTING_MAX = 16;
@@ -44,7 +46,7 @@ export function interpolate(
     const fallback = (): string => interpolate(other, scope, write, depth + 1);
     if (operator === '+') return isSet ? fallback() : '';
     const value = isSet ? found : operator === '-' ? fallback() : undefined;
-    return write({ name, value, isRequired: operator === '?' });
+    return write({ name, value, isRequired: operator === '?', isExternal: isSet });
   };
   let [result, at] = ['', 0];
   for (const { 0: found, 1: name, index } of text.matchAll(START)) {
@@ -61,19 +63,31 @@ const SECRET_NAME = /PASS|PWD|SECRET|TOKEN|KEY|CREDENTIAL|SALT|DSN|WEBHOOK|PRIVA
 /** A URL with a password, or a connection string with one. */
 const SECRET_VALUE = /:\/\/[^/:@\s]{0,256}:[^@\s]{1,1024}@|\b(?:password|pwd)=/i;
 
-/** Whether a variable should stay out of the project file. */
+/** Whether a value that is written in the compose file should stay out of the project file. */
 export const looksSecret = (name: string, value: string): boolean =>
   value !== '' && (SECRET_NAME.test(name) || SECRET_VALUE.test(value));
 
 /**
- * References that are secret or not set. Until an app is written, its variables and commands hold
- * `\0INDEX\0` in their place.
+ * References that may be secret or are not set. Until an app is written, its variables, commands and
+ * labels hold `\0INDEX\0` in their place.
  */
 export class Hidden {
   readonly #references: Reference[] = [];
 
   hide(reference: Reference): string {
     return `\0${this.#references.push(reference) - 1}\0`;
+  }
+
+  /** Hides a value from the shell or an env file. An empty value is no secret. */
+  hideValue(name: string, value: string): string {
+    return value && this.hide({ name, value, isRequired: false, isExternal: true });
+  }
+
+  /** Returns the text with `${NAME}` in place of each value. */
+  describe(text: string): string {
+    return this.partsOf(text)
+      .map((part) => (typeof part === 'string' ? part : `\${${part.name}}`))
+      .join('');
   }
 
   /** Splits text into literal parts and references. */

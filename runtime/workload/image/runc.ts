@@ -8,6 +8,7 @@ import { basename, dirname, join } from 'node:path';
 import type { WorkerPool } from '../../../actors/pool/ports.ts';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
 import type { InstanceImage, Mount } from '../../../machines/workload/confinement.ts';
+import { secretMountOf } from '../../../machines/workload/image.schema.ts';
 import { secretFolders } from '../../system/home.ts';
 import { inspectImage } from '../inspection/inspect.ts';
 import { parentOf } from '../process/proc.ts';
@@ -48,7 +49,8 @@ const EXEC = `set -e; if [ -t 0 ] && [ -t 1 ]; then exec 3<${CONFIG}-terminal; e
 ${RUNC} exec --process /proc/self/fd/3 app`;
 
 /** Mounts secret files and the certificate at the paths that the environment variables name. */
-function credentialsOf(folder: string, { secrets }: InstanceImage): Mount[] {
+function credentialsOf(folder: string, image: InstanceImage): Mount[] {
+  const { secrets } = image;
   const files = fs
     .readdirSync(secrets)
     .filter((name) => !name.startsWith(RUNC_CONFIG))
@@ -56,7 +58,13 @@ function credentialsOf(folder: string, { secrets }: InstanceImage): Mount[] {
   // Many programs switch users before they read a secret. On the server, its directory protects it.
   for (const file of files) fs.chmodSync(file, 0o444);
   const all = [...files, join(folder, IDENTITY)].filter((path) => fs.existsSync(path));
-  return all.map((path) => ({ from: path, to: path }));
+  const isTaken = (path: string): boolean =>
+    [...image.files, ...image.volumes].some(({ to }) => `${path}/`.startsWith(`${to}/`));
+  const usual = files.flatMap((from) => {
+    const to = secretMountOf(basename(from));
+    return to === undefined || isTaken(to) ? [] : { from, to };
+  });
+  return [...all.map((path) => ({ from: path, to: path })), ...usual];
 }
 
 function save(path: string, config: object): void {

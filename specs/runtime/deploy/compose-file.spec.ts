@@ -1,28 +1,10 @@
 import { execFileSync } from 'node:child_process';
 import { describe, expect, it } from 'vitest';
-import { parseProject, serializeProject } from '../../../runtime/deploy/apps-file.ts';
+import { parseProject } from '../../../runtime/deploy/apps-file.ts';
 import { draftProject, secretsIn } from '../../../runtime/deploy/compose-file.ts';
-import { put, scratch } from '../../support/scratch.ts';
+import { converted, one } from '../../support/apps/converted.ts';
 import { errorWith } from '../../support/thrown-code.ts';
 
-/** Converts a project, and reads the draft as `mesh apply` does. */
-function converted(compose, files = {}, env = {}) {
-  using folder = scratch();
-  put(folder.path, files);
-  const file = folder.file('compose.yaml');
-  const draft = draftProject(compose, file, env);
-  const text = serializeProject(draft);
-  return {
-    text,
-    apps: Object.fromEntries(parseProject(text, '')),
-    notes: draft.flatMap(({ comments }) => comments).join('\n'),
-    secrets: secretsIn(compose, file),
-  };
-}
-const one = (service, ...rest) => {
-  const { apps, ...others } = converted(JSON.stringify({ services: { a: service } }), ...rest);
-  return { app: apps.a, ...others };
-};
 const argumentsOf = (line, env = {}) =>
   execFileSync('/bin/sh', ['-c', `printf '%s\\0' ${line}`], { env, encoding: 'utf8' })
     .split('\0')
@@ -68,17 +50,13 @@ services:
     });
     expect(text).not.toContain('swordfish');
     expect(secrets.get('web').get('DB_URL')).toBe('postgres://a:swordfish@{address:main-db}/a');
-    for (const note of [
-      'MESH_SERVICE_MAIN_DB',
-      'variable PORT',
-      'variable a.b',
-      'mesh secret set web OUTSIDE',
-    ])
+    for (const note of ['MESH_SERVICE_MAIN_DB', 'variable PORT', 'mesh secret set web OUTSIDE'])
       expect(notes).toContain(note);
+    expect(apps.web.unconverted).toEqual([expect.stringContaining('variable a.b')]);
   });
 
   it('names every key that it does not convert, at any depth, without its value', () => {
-    const { notes } = converted(`
+    const { notes, unconverted, text } = converted(`
 future: swordfish
 volumes: { a: { driver_opts: { type: swordfish } } }
 services:
@@ -93,10 +71,15 @@ services:
     deploy: { replicas: many, resources: { reservations: { cpus: 1 } } }
     volumes: [{ source: a, target: /a, volume: { nocopy: true } }]`);
     expect([...notes.matchAll(/^Not converted.*: (.*)\.$/gm)].map(([, keys]) => keys)).toEqual([
-      'future, volumes.a.driver_opts.type',
-      'cap_add, restart, stop_signal, labels.backup, healthcheck.timeout, deploy.replicas, ' +
+      'restart, stop_signal, labels.backup, healthcheck.timeout, deploy.replicas, ' +
         'deploy.resources.reservations.cpus, volumes.0.volume.nocopy',
     ]);
+    expect(unconverted.match(/^\S+/gm)).toEqual([
+      'future',
+      'volumes.a.driver_opts.type',
+      'cap_add',
+    ]);
+    expect(text).not.toContain('swordfish');
     expect(notes).toContain('networks');
   });
 
@@ -109,7 +92,9 @@ services:
     ['${BOTH}${NONE}', 'shell'],
   ])('interpolates %s', (V, value) => {
     const files = { '.env': 'A=a\nEMPTY=\nBOTH=file' };
-    expect(one({ image: 'a', environment: { V } }, files, { BOTH: 'shell' }).app.env.V).toBe(value);
+    expect(one({ image: 'a', environment: { V } }, files, { BOTH: 'shell' }).variables.V).toBe(
+      value,
+    );
   });
 
   it.each([
@@ -152,14 +137,15 @@ services:
         root: { environment: { A: root, B: root }, command: [root] }
         app: { extends: root, build: ., volumes: ["./code:/data:ro"] }`,
     };
-    const { apps, notes } = converted(compose, files);
+    const { apps, notes, secrets } = converted(compose, files);
     expect(Object.keys(apps)).toEqual(['kv', 'web']);
     expect(apps.kv).toMatchObject({
       source: 'docker://redis:7',
       files: { '/a.conf': './infra/a.conf' },
     });
     expect(apps.web).toMatchObject({ source: './base', command: 'own', data: true });
-    expect(apps.web.env).toEqual({ A: 'root', B: 'own', C: 'file7', TAG: '7' });
+    expect(apps.web.env).toEqual({ A: 'root', B: 'own' });
+    expect(Object.fromEntries(secrets.get('web'))).toEqual({ C: 'file7', TAG: '7' });
     expect(notes).toContain('COMPOSE_PROFILES=debug');
     expect(converted(compose, files, { COMPOSE_PROFILES: 'debug' }).apps).toHaveProperty('debug');
   });
@@ -233,8 +219,9 @@ services:
 services:
   base: { build: ./code }
   a: { extends: base, build: { target: b }, env_file: [a.env, b.env], environment: [NAME=$COMPOSE_PROJECT_NAME] }`;
-    const { apps } = converted(compose, { 'a.env': 'A=1$$', 'b.env': 'B=${A}2' });
-    expect([apps.a.source, apps.a.env]).toEqual(['./code', { A: '1$', B: '1$2', NAME: 'shop' }]);
+    const { apps, secrets } = converted(compose, { 'a.env': 'A=1$$', 'b.env': 'B=${A}2' });
+    expect([apps.a.source, apps.a.env]).toEqual(['./code', { NAME: 'shop' }]);
+    expect(Object.fromEntries(secrets.get('a'))).toEqual({ A: '1$', B: '1$2' });
   });
 
   it('links several ports of a service, and leaves the web port of a mail server to its image', () => {
@@ -352,7 +339,7 @@ services:
       environment: ['discovery.type=single', 'keystore.password=swordfish'],
       volumes: ['./data:/var/lib/a', './init:/docker-entrypoint-initdb.d', '/run/a.sock:/a.sock'],
     };
-    const { app, notes } = one(service, { 'data/a': '', 'init/a.sql': '' });
+    const { app, unconverted } = one(service, { 'data/a': '', 'init/a.sql': '' });
     expect(app).toMatchObject({
       health: { command: ['sh', '-c', 'a || b'], intervalMs: 5_000, failuresMax: 2 },
       nutrients: { cpu_milli: 500, memory_mb: 1_024 },
@@ -363,7 +350,7 @@ services:
       volumes: ['/var/lib/a'],
       files: { '/docker-entrypoint-initdb.d': './init' },
     });
-    for (const source of ['./data', '/run/a.sock']) expect(notes).toContain(source);
+    for (const source of ['./data', '/run/a.sock']) expect(unconverted).toContain(source);
   });
 
   const ROUTER = 'traefik.http.routers.a';
@@ -456,13 +443,17 @@ services:
     [{ command: ['--entrypoints.web.http.tls.options=mutual@file'] }, {}, []],
     [{ command: OPT_IN }, {}, []],
     [{ environment: { TRAEFIK_PROVIDERS_DOCKER_EXPOSEDBYDEFAULT: 'false' } }, {}, []],
+    [{ command: '--providers.docker.exposedByDefault=${ALL}' }, {}, []],
+    [{ environment: { TRAEFIK_PROVIDERS_DOCKER_EXPOSEDBYDEFAULT: '${ALL}' } }, {}, []],
     [{ command: OPT_IN }, { 'traefik.enable': 'true' }, ['a.com']],
   ])('publishes no host that Traefik with %j kept private', (proxy, labels, hosts) => {
     const services = {
       proxy: { image: 'traefik:v3', ...proxy },
       a: { image: 'a', labels: { ...HOST, ...labels } },
     };
-    expect(converted(JSON.stringify({ services })).apps.a.hosts).toEqual(hosts);
+    expect(converted(JSON.stringify({ services }), {}, { ALL: 'false' }).apps.a.hosts).toEqual(
+      hosts,
+    );
   });
 
   it('lets services that write to one volume share their data, but not their sources', () => {

@@ -28,6 +28,9 @@ async function ok(running) {
   return stdout;
 }
 
+/** The app does not use its volume, so it need not move its files. */
+const accepted = (draft) => draft.replace(/^unconverted = .*/m, '');
+
 async function blogWorld() {
   const world = await appWorld();
   const env = { MESH_AUTHORIZED_KEYS: world.file('authorized_keys') };
@@ -35,7 +38,7 @@ async function blogWorld() {
     mesh(line.split(' '), { cwd: world.file('.'), env: { ...env, ...more } });
   const apply = async (folder) => {
     world.put(folder, PROJECT);
-    world.put(folder, { 'apps.toml': await ok(run(`convert ${folder}/compose.yaml`)) });
+    world.put(folder, { 'apps.toml': accepted(await ok(run(`convert ${folder}/compose.yaml`))) });
     await ok(run(`apply ${folder}/apps.toml`));
   };
   return { ...world, run, apply };
@@ -130,7 +133,7 @@ describe('the name of a service', () => {
     const apply = async (folder, files = {}, options = '') => {
       const path = join(server.laptop, folder);
       put(path, { ...PROJECT, ...files });
-      put(path, { 'apps.toml': await ok(run(`convert ${folder}/compose.yaml`)) });
+      put(path, { 'apps.toml': accepted(await ok(run(`convert ${folder}/compose.yaml`))) });
       return run(`apply ${folder}/apps.toml${options}`);
     };
 

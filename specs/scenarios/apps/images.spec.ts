@@ -113,6 +113,9 @@ describe('an image', NEEDS_IMAGES, () => {
       links = { "db:5432" = "db" }
       release = ["perl", "-e", "open F, '>/data/released'; print F $>"]
       env = { B = "project" }
+      secrets = ["db-key_FILE"]
+      secretFiles = ["db-key_FILE"]
+      initialSecrets = { db-key_FILE = "mounted" }
       health = { stableMs = 0, command = ["perl", "-e", "exit(readlink('/proc/1/exe') !~ /perl/ || $$ == 1)"] }
       [apps.db]
       source = "${await build({ config: { Cmd: ['rows'], ExposedPorts: { '22/tcp': {}, '5432/tcp': {} } } })}"
@@ -125,9 +128,9 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(
       await inside(
         'web',
-        'map slurp($_), qw(/data/seed /data/released /etc/app/app.conf), $ENV{KEY}',
+        'map slurp($_), qw(/data/seed /data/released /etc/app/app.conf /run/secrets/db-key), $ENV{KEY}',
       ),
-    ).toBe('sown 1000 configured configured');
+    ).toBe('sown 1000 configured mounted configured');
     expect(
       await inside(
         'web',

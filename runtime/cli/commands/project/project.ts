@@ -75,7 +75,9 @@ export const convert: Run = async ({ args: { file = '' }, out }) => {
   const scoped = draftProject(text, file, process.env, true);
   // `apps` keeps the names without the project, which scripts rely on.
   out.data(out.json && { apps: draftProject(text, file), scoped }, () => serializeProject(scoped));
+  const open = scoped.filter(({ fields }) => fields['unconverted']).map(({ app }) => app);
+  const resolve = open.length > 0 ? `, resolve the key unconverted of ${open.join(', ')}` : '';
   out.note(
-    `This is a draft. Save it as ${join(dirname(file), APPS_FILE)}, read its comments, then run: mesh apply --plan`,
+    `This is a draft. Save it as ${join(dirname(file), APPS_FILE)}, read its comments${resolve}, then run: mesh apply --plan`,
   );
 };
