@@ -89,10 +89,7 @@ export interface Origin {
   readonly isChanged?: boolean;
   /** The project whose `mesh apply` made the app. Later deployments inherit it. */
   readonly project?: string;
-  /**
-   * Set if the app's project takes precedence over other apps in `MESH_SERVICE_*`. Lists the short
-   * names of the project's services, including those that are not deployed yet.
-   */
+  /** The short names of the project's services, including those that are not deployed yet. */
   readonly shortNames?: readonly string[];
   /** The name in the `mesh.json` of a folder that a project file deploys under another name. Later deployments inherit it. */
   readonly packageName?: string;

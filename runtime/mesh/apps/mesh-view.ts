@@ -336,8 +336,6 @@ export async function appStatus(
   const isGone = ({ instance }: Endpoint): boolean =>
     rows.some((row) => row.instance === instance && row.state === 'gone');
   const serviceAddress = mesh.services.tcpAddressOf(app);
-  const { partOf } = view.plan.ties ?? {};
-  const nameClashes = partOf === undefined ? mesh.services.clashesOf(app, view.deployments) : [];
   return {
     app,
     ...withStale(await stateOfApp(mesh, view).catch(failedWith), stale),
@@ -345,7 +343,6 @@ export async function appStatus(
     signedBy: await signerOf(mesh, view.plan.digest),
     ...(await imageFlag(mesh, view.plan.digest)),
     ...(await gateFields(mesh, view.plan)),
-    ...(nameClashes.length > 0 && { nameClashes }),
     budget: await mesh.fabric.budget(app),
     slots: view.reports,
     endpoints: (await mesh.fabric.endpoints(app)).filter(
