@@ -107,6 +107,7 @@ export interface Fabric {
    * Deletes the app's plan, budget and history. Idempotent. Rejects with
    * MESH_ERR_FABRIC_APP_RUNNING while instances are recorded. With `keepsSettings` (default:
    * false), its configuration is kept for a later deployment, with the change if one is given.
+   * Otherwise the configurations kept by removed apps that shared its volume are deleted too.
    */
   removeApp(
     app: string,

@@ -33,6 +33,8 @@ export async function authorizeChange(
     .map((port) => portService(app, port));
   for (const one of next?.apps ?? []) if ((await mesh.fabric.plan(one)) === null) names.push(one);
   const users = await readUsers(mesh.paths.home);
-  const scope = { app, ties: [plan?.ties, next?.ties], names, users };
+  // The secrets of a removed app are for those who may use its volume.
+  const ties = plan ? plan.ties : await mesh.fabric.ties(app, 0);
+  const scope = { app, ties: [ties, next?.ties], names, users };
   authorize(activeUser(users, { name, since }), next ? 'run' : 'configure', scope);
 }

@@ -142,7 +142,7 @@ export async function processesFor(
     const isOther = last ? last.ties?.partOf !== app : await mesh.fabric.configuration(process);
     if (isOther) {
       warnings.push(
-        `${process} is a separate app, so the process ${name} is not deployed with ${app}. To change that, run mesh rm ${process} and deploy ${app} again.`,
+        `${process} is a separate app, so the process ${name} is not deployed with ${app}. To change that, run mesh rm ${process}${last ? '' : ' --data'} and deploy ${app} again.`,
       );
       continue;
     }

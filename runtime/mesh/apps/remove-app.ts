@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
-import type { ConfigurationChange, Origin } from '../../../machines/workload/plan.ts';
+import type { ConfigurationChange, Origin, Plan } from '../../../machines/workload/plan.ts';
 import { isDeploying } from '../../../machines/workload/requests.ts';
 import { forgetAnnouncement } from '../../workload/actor-files.fs.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
@@ -26,7 +26,7 @@ const PROPAGATION_TIMEOUT_MS = 800;
 
 /**
  * Stops an app, waits for its processes to exit, and removes it and its logs. `withData` also
- * deletes its volume.
+ * deletes its volume. Its variables and secrets stay as long as the volume, whose data they may open.
  */
 export async function removeApp(
   mesh: MeshParts,
@@ -42,10 +42,11 @@ export async function removeApp(
     const plan = await fabric.plan(app);
     const home = (await fabric.dataHomes()).find((one) => one.app === app);
     const hasData = home !== undefined || existsSync(join(paths.data, app));
-    if (plan === null && !isDeployed && !(withData && hasData)) throw unknownApp(app);
+    const hasLeftovers = hasData || (await fabric.configuration(app)) !== null;
+    if (plan === null && !isDeployed && !(withData && hasLeftovers)) throw unknownApp(app);
     const processes = (await processesOf(mesh, app)).map((one) => one.app);
     if (withData) await refuseSharedData(mesh, app, [app, ...processes]);
-    return { plan, home, processes };
+    return { plan, home, hasData, processes };
   };
   // A removal that is refused cancels nothing.
   const apps = [app, ...(await find()).processes];
@@ -54,7 +55,7 @@ export async function removeApp(
     await fabric.stopApp(app, undefined, { stepOf: request.id });
   await request.awaitTurn(app, { signal });
 
-  const { plan, home, processes } = await find();
+  const { plan, home, hasData, processes } = await find();
   const step: Origin = { request: request.id };
   await attemptAll(processes, (process) => removeApp(mesh, process, false, false, step));
   const deadline = clock.monotonicNow() + REMOVE_TIMEOUT_MS;
@@ -64,8 +65,10 @@ export async function removeApp(
   }
   // A process keeps its directory if its copy fails, and must not block `--data` for its app.
   if (!withData && plan?.ties?.partOf === undefined) await rescueDatabases(mesh, app);
-  if (plan !== null || (isDeployed && origin === undefined))
-    await fabric.removeApp(app, keepsSettings);
+  const leavesVolume =
+    !withData && hasOwnSettings(plan) && (hasData || plan?.ties?.dataName !== undefined);
+  if (plan !== null || withData || (isDeployed && origin === undefined))
+    await fabric.removeApp(app, keepsSettings || leavesVolume);
   if (withData && home !== undefined) await fabric.putDataHome(home, null);
   await servers?.claims
     .forget(app)
@@ -77,6 +80,10 @@ export async function removeApp(
     });
   await forgetApp(mesh, app, withData);
 }
+
+/** A Procfile process, also a former one, has its volume and its secrets from its app. */
+const hasOwnSettings = (plan: Plan | null): boolean =>
+  plan?.ties?.partOf === undefined && plan?.ties?.keep === undefined;
 
 const stillRunning = (app: string): Error =>
   fabricError(

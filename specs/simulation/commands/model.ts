@@ -89,7 +89,10 @@ const started = (state) =>
 
 const withApi = (state, { hasApi, number }) =>
   hasApi ? { ...state, api: number, hasStoppedApi: false } : state;
-const removed = (state) => ({ ...state, ...NO_APP, ...NO_SETTINGS });
+const erased = (state) => ({ ...state, ...NO_APP, ...NO_SETTINGS });
+/** The app's settings stay with its volume. */
+const removed = (state) =>
+  state.hasVolume ? { ...state, ...NO_APP, workerVariables: [] } : erased(state);
 
 /** Each returns the state after a success, or false if the command must be refused. */
 const EFFECTS = {
@@ -112,7 +115,11 @@ const EFFECTS = {
   }),
   stop: (state) => exists(state) && stopped(state),
   rm: (state) => exists(state) && removed(state),
-  'rm --data': (state) => ({ ...(exists(state) ? removed(state) : state), volume: undefined }),
+  'rm --data': (state) => ({
+    ...erased(state),
+    workerVariables: exists(state) ? [] : state.workerVariables,
+    volume: undefined,
+  }),
   restart: started,
   scale: (state, { number }) => exists(state) && { ...started(state), instances: number },
   'restart worker': (state) => EFFECTS['scale worker'](state, { number: state.workers }),
@@ -151,7 +158,7 @@ const STAGES = {
     return [unset, ...[state, bare, unset].map((one) => one && withApi(one, call))];
   },
   rm: (state) => [stopped(state), { ...stopped(state), workers: 1, isWorkerRemoved: true }],
-  'rm --data': (state) => [...STAGES.rm(state), removed(state)],
+  'rm --data': (state) => [...STAGES.rm(state), erased(state)],
   'db add': (state) => [{ ...state, hasDatabase: true }],
   'data import': (state, call) => [stopped(state), stopped(EFFECTS[call.name](state, call))],
 };
@@ -212,9 +219,12 @@ function afterSuccess(state, call, calls) {
   )
     return [state];
   const unfinished = unfinishedAt(call, calls);
-  if (unfinished.length === 0 || !isDecision(call)) return [next];
+  // An app that has never run may have no volume yet.
+  const withoutVolume = call.name === 'rm' && state.good.length === 0 && erased(state);
+  if (unfinished.length === 0 || !isDecision(call)) return [next, next && withoutVolume];
   // A first deployment can be cancelled although its app does not exist yet.
-  if (call.name !== 'rollback') return next ? [next] : [state, isRemoval(call) && removed(state)];
+  if (call.name !== 'rollback')
+    return next ? [next, withoutVolume] : [state, isRemoval(call) && removed(state), withoutVolume];
 
   const previous = calls.findLast((other) => !isAdjustment(other) && isEarlier(other, call));
   // Of two rollbacks at once, the second may also take the place of the first.
@@ -353,10 +363,10 @@ function differences(state, stored): string[] {
  * Returns the differences between `stored` and the closest state that the calls permit, or undefined if no order explains their
  * exit codes.
  */
-export function compareWithModel({ setUp }, calls, stored): string[] | undefined {
+export function compareWithModel({ setUp, hasVolume }, calls, stored): string[] | undefined {
   const start = setUp
     .filter(({ kind }) => !KINDS[kind]?.isBad)
-    .reduce((state, command) => EFFECTS[command.name](state, command), EMPTY);
+    .reduce((state, command) => EFFECTS[command.name](state, command), { ...EMPTY, hasVolume });
   return endsOf(start, calls, calls, mustPrecede)
     .map((state) => differences(state, stored))
     .toArray()

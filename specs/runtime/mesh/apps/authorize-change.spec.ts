@@ -54,6 +54,31 @@ describe('a change by a limited user', () => {
     await expectRefusal(alice.rollback('blog', generation, false, {}), REFUSED);
   });
 
+  it("gets a removed app's secrets only with access to the volume that they stay with", async () => {
+    const secretsOf = async (app) => (await mesh.settings(app)).secrets;
+    const dave = user('dave', 'own', 'sharer', 'bare');
+    await setUsers([dave]);
+    const apps = { own: { data: true }, sharer: { data: true, dataName: 'own' }, bare: {} };
+    for (const [app, manifest] of Object.entries(apps)) {
+      await mesh.configure({ app, secrets: { KEY: 'swordfish' } });
+      await run(mesh, app, manifest);
+    }
+    for (const app of Object.keys(apps)) await mesh.remove(app);
+    await mesh.configure({ app: 'sharer', env: { A: 'b' } });
+    expect(await Promise.all(Object.keys(apps).map(secretsOf))).toEqual([['KEY'], ['KEY'], []]);
+
+    const erin = user('erin', 'sharer');
+    await setUsers([dave, erin]);
+    await expectRefusal(run(limitedControl(mesh, erin), 'sharer'), REFUSED);
+    await run(limitedControl(mesh, dave), 'sharer', apps.sharer);
+    expect(await secretsOf('sharer')).toEqual(['KEY']);
+
+    await mesh.remove('sharer');
+    await mesh.remove('own', true);
+    expect(await Promise.all(['own', 'sharer'].map(secretsOf))).toEqual([[], []]);
+    await run(limitedControl(mesh, erin), 'sharer');
+  });
+
   it('is not published after the user was removed, and their release command is stopped', async () => {
     const release = ['node', '-e', 'console.log("began"); setInterval(() => {}, 1000)'];
     const refused = expectRefusal(run(alice, 'site', { release }), REFUSED);
