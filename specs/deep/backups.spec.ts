@@ -65,7 +65,7 @@ describe('a partial backup', needs('restic'), () => {
 });
 
 describe('a backup', needs('restic'), () => {
-  it('restores a sparse file with its holes', async () => {
+  it('restores a sparse file with its holes, and has an incident until the schedule is chosen', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
     const digest = await world.spore({ version: '1.0.0', manifest: { data: true } });
@@ -81,6 +81,13 @@ describe('a backup', needs('restic'), () => {
     await restoreMesh({ home, access, backup }, {});
     const { size, blocks } = statSync(`${home}/data/hello/${name}`);
     expect([size, blocks > 0 && blocks < 1_000]).toEqual([2 ** 42, true]);
+
+    await mesh.stop();
+    const restored = await world.start({ home, nodes: 1 });
+    const incidents = async () => (await restored.notices()).troubles.map(({ kind }) => kind);
+    await eventually(async () => expect(await incidents()).toContain('backup'));
+    expect(await restored.backup({ schedule: null })).toMatchObject({ id: backup.id });
+    await eventually(async () => expect(await incidents()).not.toContain('backup'));
   });
 
   it('is listed and restored while the mesh that made it removes old backups', async () => {

@@ -105,7 +105,9 @@ describe('a mesh with jobs', () => {
     const restic = new Restic(access.target, access.variables);
     const backups = await restic.list();
     expect(backups.map(({ isPartial }) => isPartial)).toEqual([true, undefined]);
-    expect((await findBackup(access)).id).toBe(lastGood.id);
+    await expectRefusal(findBackup(access), 'MESH_ERR_BACKUP_REFUSED');
+    expect((await findBackup(access, undefined, 'bad')).id).toBe(lastGood.id);
+    expect((await findBackup(access, undefined, 'good')).lacks).toEqual(['bad']);
     await restic.restore(backups[0].id, world.file('restored'));
     expect(existsSync(world.file('restored/data/good/new'))).toBe(true);
   });

@@ -10,6 +10,8 @@ export interface BackupSettings extends Omit<BackupStatus, 'machine' | 'next'> {
   readonly timeZone: string;
   /** `TargetAccess` as JSON, encrypted in the same way as app secrets. */
   readonly sealed: string;
+  /** A restore has turned the schedule off, and nobody has set it or turned it off since. */
+  readonly isRestored?: true;
 }
 
 export interface TargetAccess {

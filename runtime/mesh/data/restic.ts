@@ -24,8 +24,8 @@ const WATCH_MS = 500;
 const INHERITED = /^(?:PATH|HOME|TMPDIR|SSH_AUTH_SOCK|SSL_CERT_(?:FILE|DIR)|(?:HTTPS?|NO)_PROXY)$/i;
 const ALLOWED_VARIABLES = /^(?:RESTIC_PASSWORD|(?:AWS|B2|AZURE|GOOGLE|OS|RESTIC_REST)_\w+)$/;
 const TAG = 'mycelium-mesh';
-/** Incomplete backups have their own tag, so that they never displace a complete one. */
 const PARTIAL_TAG = 'mycelium-mesh-partial';
+const ALL_TAGS = [`--tag=${TAG}`, `--tag=${PARTIAL_TAG}`];
 const RETENTION = ['--keep-last=10', '--keep-daily=7', '--keep-weekly=4', '--keep-monthly=12'];
 const UNREADABLE = /Load\(<(?:data|index).*retrying.*(?:EOF|no such file)/;
 
@@ -57,6 +57,8 @@ export interface Backup {
   readonly fabric: number;
   /** Set if an app's data or package is missing from the backup. */
   readonly isPartial?: true;
+  /** The volumes that are missing. The partial backups of 0.6.0 do not list them. */
+  readonly lacks?: readonly string[];
 }
 
 /** Formats a target for display, without any embedded password. */
@@ -116,7 +118,7 @@ export class Restic {
 
   async #list(mayCreate: boolean): Promise<readonly Backup[]> {
     const quick = { timeout: RESPONSE_TIMEOUT_MS };
-    const args = ['snapshots', '--json', '--no-lock', `--tag=${TAG}`, `--tag=${PARTIAL_TAG}`];
+    const args = ['snapshots', '--json', '--no-lock', ...ALL_TAGS];
     const { stdout, stderr } = await this.#run('Opening', args, quick).catch(
       async (error: unknown) => {
         if (!mayCreate || !/unable to open config file/.test(String(error))) throw error;
@@ -138,12 +140,8 @@ export class Restic {
     const found = JSON.parse(stdout) as { short_id: string; time: string; tags: string[] }[] | null;
     return (found ?? [])
       .map(({ short_id: id, time, tags }) => {
-        const {
-          mesh = '',
-          release = '',
-          format,
-          fabric,
-        } = Object.fromEntries(new URLSearchParams(tags.join('&')));
+        const about = new URLSearchParams(tags.join('&'));
+        const { mesh = '', release = '', format, fabric } = Object.fromEntries(about);
         return {
           id,
           at: new Date(time).toISOString(),
@@ -152,6 +150,7 @@ export class Restic {
           format: Number(format),
           fabric: Number(fabric),
           ...(tags.includes(PARTIAL_TAG) && { isPartial: true as const }),
+          ...(about.has('lacks') && { lacks: about.getAll('lacks') }),
         };
       })
       .toSorted((a, b) => b.at.localeCompare(a.at));
@@ -161,10 +160,11 @@ export class Restic {
    * Saves a directory as a backup. Resolves after checking that the target holds every blob its
    * backups refer to.
    */
-  async save(folder: string, { isPartial, ...about }: Omit<Backup, 'id' | 'at'>) {
+  async save(folder: string, { isPartial, lacks = [], ...about }: Omit<Backup, 'id' | 'at'>) {
     const tags = [
       isPartial ? PARTIAL_TAG : TAG,
       ...Object.entries(about).map((pair) => pair.join('=')),
+      ...lacks.map((volume) => `lacks=${volume}`),
     ].join(',');
     // Removes only the stale locks of processes that have exited.
     await this.#run('Opening', ['unlock']);
@@ -206,14 +206,36 @@ export class Restic {
     if (locks.length > 0) await this.#run('Unlocking', ['unlock', '--remove-all']);
   }
 
-  async removeOld(isPartial = false): Promise<void> {
-    await this.#run('Removing old backups from', [
-      'forget',
-      '--quiet',
-      '--prune',
-      '--group-by=',
-      ...(isPartial ? [`--tag=${PARTIAL_TAG}`, '--keep-last=3'] : [`--tag=${TAG}`, ...RETENTION]),
-    ]);
+  /** The first of `backups` that has this volume. */
+  async firstWith(volume: string, backups: readonly Backup[]): Promise<Backup | undefined> {
+    for (const backup of backups.filter(({ lacks }) => !lacks?.includes(volume))) {
+      // A complete backup has no volume that was created later, or deleted before.
+      const args = ['ls', '--no-lock', backup.id, '/data'];
+      const { stdout } = await retryIfVanished(() => this.#run('Opening', args));
+      if (stdout.split('\n').includes(`/data/${volume}`)) return backup;
+    }
+    return undefined;
+  }
+
+  /**
+   * Applies the retention policy. However long an app fails, the last complete backup stays, and so
+   * does the last copy of each volume that the newest backup lacks.
+   */
+  async removeOld(): Promise<void> {
+    const attempt = 'Removing old backups from';
+    const policy = ['forget', '--dry-run', '--json', '--group-by=', ...ALL_TAGS, ...RETENTION];
+    const { stdout } = await this.#run(attempt, policy);
+    const groups = JSON.parse(stdout) as { remove: { short_id: string }[] | null }[];
+    const old = groups.flatMap(({ remove }) => remove ?? []).map(({ short_id: id }) => id);
+    if (old.length === 0) return;
+
+    const backups = await this.list();
+    const needed = [backups.find(({ isPartial }) => !isPartial)];
+    for (const volume of backups[0]?.lacks ?? [])
+      needed.push(await this.firstWith(volume, backups));
+    const unneeded = old.filter((id) => needed.every((backup) => backup?.id !== id));
+    if (unneeded.length > 0)
+      await this.#run(attempt, ['forget', '--quiet', '--prune', ...unneeded]);
   }
 
   /** Replaces `folder` with the whole backup, or only the given paths, and verifies each file. */

@@ -1,8 +1,9 @@
 /** restic is replaced with a script, which lists one backup and restores it from a folder. */
-import { chmodSync, existsSync, mkdirSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { beforeEach, expect, it, vi } from 'vitest';
 import { FORMATS } from '../../../../../runtime/mesh/data/backup-format.ts';
 import { writeBackupSettings } from '../../../../../runtime/mesh/data/backup-settings.ts';
+import { Restic } from '../../../../../runtime/mesh/data/restic.ts';
 import { findBackup, restoreMesh, withAppData } from '../../../../../runtime/mesh/data/restore.ts';
 import { outcomeOf } from '../../../../support/durable-world.ts';
 import { inMemory } from '../../../../support/fabric-world.ts';
@@ -40,6 +41,57 @@ it.each([
     expect(await outcomeOf(findBackup(accessOf()))).toBe(outcome);
   },
 );
+
+/** Newest first. `d` is a partial backup of 0.6.0, which does not say that it lacks `wiki`. */
+const HISTORY = {
+  a: { tags: ['mycelium-mesh-partial', 'lacks=blog', 'lacks=wiki'], has: 'shop' },
+  b: { tags: ['mycelium-mesh-partial', 'lacks=blog', 'lacks=wiki'], has: 'shop' },
+  c: { tags: ['mycelium-mesh-partial', 'lacks=wiki'], has: 'blog shop' },
+  d: { tags: ['mycelium-mesh-partial'], has: 'blog shop wiki-old' },
+  e: { tags: ['mycelium-mesh'], has: 'blog shop wiki' },
+  f: { tags: ['mycelium-mesh'], has: 'blog deleted shop wiki' },
+};
+
+function resticWithHistory() {
+  const all = Object.entries(HISTORY).map(([id, { tags }], age) => ({
+    short_id: id,
+    time: `2026-01-0${9 - age}`,
+    tags: [...tags, 'format=1', 'fabric=1'],
+  }));
+  const listings = Object.entries(HISTORY).map(
+    ([id, { has }]) => `*' ${id} /data') printf '/data/%s\\n' ${has};;`,
+  );
+  restic(`case "$*" in
+    *snapshots*) echo '${JSON.stringify(all)}';;
+    *--dry-run*) echo '${JSON.stringify([{ remove: all.slice(1) }])}';;
+    *--prune*) echo "$*" > ${folder.file('removed')};;
+    ${listings.join('\n')}
+  esac`);
+}
+
+it.each([
+  ['shop', 'a'],
+  ['blog', 'c'],
+  ['wiki', 'e'],
+  ['deleted', 'f'],
+  ['unknown', REFUSED],
+  [undefined, REFUSED],
+])('findBackup takes the newest backup that has the volume %s', async (volume, expected) => {
+  resticWithHistory();
+  const found = findBackup(accessOf(), undefined, volume);
+  expect(
+    await found.then(
+      ({ id }) => id,
+      ({ code }) => code,
+    ),
+  ).toBe(expected);
+});
+
+it('Restic.removeOld spares the last complete backup and the last copy of a volume', async () => {
+  resticWithHistory();
+  await new Restic(accessOf().target, accessOf().variables).removeOld();
+  expect(readFileSync(folder.file('removed'), 'utf8')).toMatch(/--prune b d f\n$/);
+});
 
 it.each([
   ['logs', 'resolved'],
