@@ -568,15 +568,23 @@ export class Observer {
       ? own
       : failing.find(({ standIn }) => standIn === server)?.settings;
     // A server that has returned reports the failure of its stand-in itself.
-    const end = own === undefined && failing.length > 0 ? null : 'Backups are succeeding again';
-    if (!settings?.failure) return void ends.set('backup', end);
-    const text = `The backup failed: ${settings.failure.message} ${formatLastGood(settings)}`;
+    const end = own === undefined && failing.length > 0 ? null : 'Backups need no more attention';
+    if (!settings?.failure && !own?.isRestored) return void ends.set('backup', end);
+    const [text, command] = settings?.failure
+      ? [
+          `The backup failed: ${settings.failure.message} ${formatLastGood(settings)}`,
+          'mesh backup',
+        ]
+      : [
+          'Scheduled backups have been off since the restore. Set a schedule, or "off"',
+          'mesh backup --schedule "0 3 * * *"',
+        ];
     problems.push({
       key: 'backup',
       kind: 'backup',
       app: null,
       text,
-      command: 'mesh backup',
+      command,
       isShared: false,
     });
   }

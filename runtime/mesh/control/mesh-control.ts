@@ -345,8 +345,8 @@ export interface MeshControl
   stopApp(app: string, origin?: Origin): Promise<Plan>;
   /**
    * Stops the app, waits for its instances and job runs to exit, and removes it. `withData` also
-   * deletes its volume. `keepsSettings` keeps its variables and secrets for the next app with that
-   * name, and can be a change to those variables. Both default to false.
+   * deletes its volume. Its variables and secrets stay for the next app with that name if a volume
+   * stays, or with `keepsSettings`, which can be a change to those variables. Both default to false.
    */
   remove(
     app: string,

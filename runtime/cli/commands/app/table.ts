@@ -219,7 +219,7 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
     name: 'rm',
     summary: 'stop an app and delete it, with its history and logs',
     args: [APP],
-    options: [{ flags: '--data', summary: "also delete the app's persistent data" }],
+    options: [{ flags: '--data', summary: "also delete the app's volume, variables and secrets" }],
     load: async () => (await import('./app.ts')).rm,
   },
   {
