@@ -17,12 +17,27 @@ const zoneOf = ({ timeZone = '' }: Schedule): string => trimmed(timeZone) || 'UT
 const fieldsOf = ({ schedule }: Schedule): string[] =>
   trimmed(schedule.replace(/\s#.*/, '')).split(/\s+/);
 
+/** Writes `2-14/6` as `2,8,14`. For cron these are fixed times, but croner takes any step for a wildcard. */
+const withoutRangeSteps = (field: string): string =>
+  field.replaceAll(/\b(\d\d?)-(\d\d?)\/([1-9]\d?)\b/g, (range, from, to, step) => {
+    const length = Math.floor((to - from) / step) + 1;
+    return Array.from({ length }, (_, index) => Number(from) + index * step).join() || range;
+  });
+
 function cronOf(schedule: Schedule): Cron {
   const fields = fieldsOf(schedule);
   // As in cron, either day field may match, unless one starts with a star. Then both must match.
   const domAndDow = [fields[2], fields[4]].some((field) => field?.startsWith('*'));
   const timezone = zoneOf(schedule);
-  return new Cron(fields.join(' '), { timezone, domAndDow, mode: '5-part', paused: true });
+  const pattern = fields.map((field, index) => (index < 2 ? withoutRangeSteps(field) : field));
+  return new Cron(pattern.join(' '), {
+    timezone,
+    domAndDow,
+    // As in cron, each of the times in `30 2,14 * * *` runs once on a day when the clocks change.
+    fixedTimeRule: 'no-wildcard',
+    mode: '5-part',
+    paused: true,
+  });
 }
 
 /** Returns the first run time after `afterMs`, or null if there is none. */
