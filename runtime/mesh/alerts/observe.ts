@@ -33,6 +33,7 @@ import { isTooOld } from '../../system/oldest-release.ts';
 import { SERVER_CERTIFICATE_MS } from '../servers/ca.ts';
 import { formatTooOld } from '../servers/server-problems.ts';
 import { PublicPorts } from './public-ports.ts';
+import { checkBlockedRun } from './blocked-runs.ts';
 import { linkIncidents } from './link-incidents.ts';
 import { checkLostRun, lostRunKey, type LostRun } from './lost-runs.ts';
 import { oneLine, formatDuration } from './message.ts';
@@ -99,10 +100,10 @@ export class Observer {
   readonly #apps = new Map<string, KnownApp>();
   #plans: readonly Plan[] = [];
   /**
-   * The files in the history directory and the last run of each job, cached until the directory's
+   * The files in the history directory and the runs of each job, cached until the directory's
    * `stamp` changes.
    */
-  #jobs = { stamp: '', files: new Set<string>(), runs: new Map<string, JobRun | undefined>() };
+  #jobs = { stamp: '', files: new Set<string>(), runs: new Map<string, readonly JobRun[]>() };
   /** Cached failure texts, by run ID. */
   readonly #jobTexts = new Map<string, string>();
   /** The last warning logged for each failing check. */
@@ -397,13 +398,14 @@ export class Observer {
     const { runs } = this.#jobs;
     const isConclusive = (run: JobRun): boolean =>
       run.startedAt !== null && (run.failure === LOST.failure || !wasInterrupted(run));
-    if (!runs.has(app)) runs.set(app, readHistory(paths.jobs, app).find(isConclusive));
-    const run = runs.get(app);
-    if (run === undefined) return;
+    const history = runs.getOrInsertComputed(app, () => readHistory(paths.jobs, app));
+    const run = history.find(isConclusive);
     const key = `job ${app}`;
-    if (run.endedAt === null) return void unsure.add(key);
-    const message = failureOf(run);
-    if (message === null) return void ends.set(key, `${app} ran successfully`);
+    const message = run === undefined || run.endedAt === null ? null : failureOf(run);
+    const blocked = message === null ? await checkBlockedRun(this.#parts, app, history) : null;
+    if (blocked) return void problems.push({ ...blocked, key });
+    if (blocked === undefined || run?.endedAt === null) return void unsure.add(key);
+    if (run === undefined || message === null) return void ends.set(key, `${app} ran successfully`);
     let text = this.#jobTexts.get(run.instance);
     if (text === undefined) {
       const logTail = await ports.logs.tail(app, run.instance, LOG_LINES);

@@ -159,6 +159,8 @@ export interface JobRun {
   readonly failure: string | null;
   /** True if a user or a shutdown stopped the run, which does not count as a failure. */
   readonly isInterrupted?: boolean;
+  /** True if the run was skipped because another run was still active. */
+  readonly isBlocked?: boolean;
   /** The server that ran the job. Set only in a multi-server mesh. */
   readonly machine?: string;
   /** The number of scheduled runs skipped before this one. */

@@ -65,6 +65,21 @@ export function failureOf({ failure, exitCode, signal }: JobRun): string | null 
   return `The process ${signal === null ? `exited with code ${exitCode}` : `was terminated by ${signal}`}.`;
 }
 
+/**
+ * The latest scheduled time that an active run has blocked, unless a run that started later has
+ * succeeded. The end of the blocking run does not count: a job that always takes longer than its
+ * interval would fail and recover for ever.
+ */
+export function blockedTimeOf(runs: readonly JobRun[]): string | undefined {
+  const last = newestFirst(runs).find(
+    (run) => run.isBlocked === true || (run.endedAt !== null && failureOf(run) === null),
+  );
+  return last?.isBlocked === true ? startOf(last) : undefined;
+}
+
+export const formatBlocked = (time: string): string =>
+  `run at ${time} was skipped, because an earlier run was still active`;
+
 /** The last failed run on this server, if `path` is the actor of a job. */
 export function lastFailedRun(folder: string, path: string): LastError | undefined {
   if (!path.startsWith(`${JOBS}/`)) return undefined;

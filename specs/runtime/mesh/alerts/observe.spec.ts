@@ -194,6 +194,41 @@ describe('Observer', () => {
     expect((await at.check()).texts).toEqual(text === undefined ? [] : [text]);
   });
 
+  const timeAt = (minute) => (minute === null ? null : `2026-01-01T00:0${minute}:00.000Z`);
+  const runOf = (from, to, exitCode = null) => ({
+    instance: `run-${from}`,
+    startedAt: timeAt(from),
+    endedAt: timeAt(to),
+    exitCode,
+    signal: null,
+    failure: null,
+  });
+  const LATE = { ...runOf(null, null), due: timeAt(2) };
+  const BLOCKED = { ...LATE, isBlocked: true };
+
+  it.each([
+    ['a run hangs', [BLOCKED, runOf(1, null), runOf(0, 0, 0)], [], true],
+    ['the slow run has ended', [runOf(1, 3, 0), BLOCKED], [], true],
+    ['the next run has only started', [runOf(4, null), runOf(1, 3, 0), BLOCKED], [], true],
+    ['the next run has succeeded', [runOf(4, 5, 0), runOf(1, 3, 0), BLOCKED], [], false],
+    ['a run hangs on another server', [BLOCKED], [runOf(1, null)], true],
+    ['the next run has succeeded on another server', [BLOCKED], [runOf(4, 5, 0)], false],
+    ['the mesh was down', [LATE, runOf(0, 1, 0)], [], false],
+  ])('decides whether a skipped run is an incident if %s', async (_, own, others, isOpen) => {
+    await using at = await world();
+    mkdirSync(at.paths.jobs);
+    writeFileSync(pathOf(at.paths.jobs, 'hello.json'), JSON.stringify(own));
+    if (others.length > 0) {
+      const servers = { store: { etcd: etcdKey(), prefix: '/mesh' }, controlPlane: {} };
+      // The other checks need more of a server than this.
+      Object.assign(at.parts, { servers }).ports.warn = () => undefined;
+      await sharedRunsOf(servers, 'beta').store('hello', () => others);
+    }
+    const { problems, ends } = await at.check();
+    expect(problems.filter(({ kind }) => kind === 'job')).toHaveLength(isOpen ? 1 : 0);
+    expect(ends.has('job hello')).toBe(!isOpen);
+  });
+
   it('reports the other apps if one cannot be read, and a job that cannot be scheduled', async () => {
     await using at = await world();
     const warnings = [];
