@@ -331,11 +331,8 @@ export async function runOneOff(
 ): Promise<ProcessExit> {
   try {
     const spec = await specOfOneOff(ports, one, recordOf(ports, one, instance), signal);
-    const process = await ports.processes.spawn({ ...spec, logsDirectly: true }, signal);
+    const process = await ports.processes.spawn(spec, signal);
     onSpawn?.(process.pid);
-    const unlimit = ports.logs.limit(one.app, instance, (error) =>
-      ports.warn(`rotating the log of ${instance}`, error),
-    );
     const stop = (): void => {
       endProcesses(ports, [process], one.stop).catch((error: unknown) =>
         ports.warn(`stopping ${instance}`, error),
@@ -347,7 +344,6 @@ export async function runOneOff(
       ports.processes.watchExit(process, resolve);
     });
     signal.removeEventListener('abort', stop);
-    unlimit();
     await killProcess(ports, process);
     return exit;
   } finally {

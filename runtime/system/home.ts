@@ -37,6 +37,8 @@ export interface HomePaths {
    */
   readonly instances: string;
   readonly logs: string;
+  /** The named pipes that running processes write their output to. See `log-pipes.ts`. */
+  readonly pipes: string;
   /**
    * The persistent volumes, one directory per app. They outlive versions and instances. This is a
    * symlink to a directory next to the instance directories. See `data-folder.fs.ts`.
@@ -92,6 +94,7 @@ export function homePaths(home: string): HomePaths {
     trust: join(root, 'trust.json'),
     instances: join(appsFolder(), id),
     logs: join(root, 'logs'),
+    pipes: join(root, 'pipes'),
     data: join(root, 'data'),
     access: join(root, 'access'),
     pages: join(root, 'pages'),

@@ -28,7 +28,7 @@ it("a copied state directory starts its own processes, and leaves the original's
   await deploy(original, await world.spore({ version: '1.0.0' }), { min: 1, max: 1 });
   const pid = await pidOf(original);
   const home = world.file('copy');
-  cpSync(world.home, home, { recursive: true, filter: (path) => !path.endsWith('.sock') });
+  cpSync(world.home, home, { recursive: true, filter: (path) => !/\.sock$|\/pipes\//.test(path) });
   const copy = await startMesh({ home, port: 0, nodes: 1 });
   await until(async () => (await pidOf(copy)) !== undefined, 'the copy serves');
   expect(await pidOf(copy)).not.toBe(pid);

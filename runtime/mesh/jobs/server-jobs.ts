@@ -3,16 +3,16 @@
  * histories.
  */
 import { once } from 'node:events';
-import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { StringDecoder } from 'node:string_decoder';
 import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
-import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
+import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { REMOVED_SERVER } from '../../../machines/workload/plan.ts';
 import { missingData } from '../../workload/data/errors.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
+import { LogCursor } from '../../workload/logs/log-cursor.ts';
 import type { MeshParts } from '../compose.ts';
 import type { ExecStep, JobRun } from '../control/mesh-control.ts';
 import { broadcast } from '../servers/broadcast.ts';
@@ -26,7 +26,6 @@ const CLAIM_PAUSE_MS = 1_000;
 /** How long a run waits until etcd has its record. After that, the record follows later. */
 const SHARE_MS = 3_000;
 const OUTPUT_POLL_MS = 100;
-const BLOCK_BYTES = 65_536;
 /**
  * A server that loses power does not close its connections, so a live one sends empty lines as a
  * keep-alive.
@@ -228,10 +227,11 @@ export class ServerJobs {
     if ('error' in first) return void response.end();
     const { instance } = first;
     const end = nextStep();
-    const added = addedTo(join(this.#mesh.paths.logs, app, `${instance}.log`));
+    const log = new LogCursor(join(this.#mesh.paths.logs, app, `${instance}.log`));
+    const decoder = new StringDecoder();
     for (let last: object | void = undefined; ;) {
       last = await Promise.race([end, pause(this.#mesh.clock, OUTPUT_POLL_MS)]);
-      for await (const output of added()) await send({ instance, output });
+      for await (const chunk of log.rest()) await send({ instance, output: decoder.write(chunk) });
       await send(last ?? null);
       if (last !== undefined) break;
     }
@@ -244,26 +244,4 @@ function appIn(url: URL): string {
   const app = url.pathname.split('/')[2] ?? '';
   if (isName(app)) return app;
   throw serverError('MESH_ERR_MACHINE_REFUSED', 'The app name is invalid.');
-}
-
-/**
- * Returns a generator of the text appended to a file since the last call. The file need not exist
- * yet.
- */
-function addedTo(path: string): () => AsyncGenerator<string> {
-  const decoder = new StringDecoder();
-  const block = Buffer.alloc(BLOCK_BYTES);
-  let position = 0;
-  return async function* () {
-    await using file = await open(path).catch((error: unknown) => {
-      if (codeOf(error) === 'ENOENT') return null;
-      throw error;
-    });
-    while (file !== null) {
-      const { bytesRead } = await file.read(block, 0, BLOCK_BYTES, position);
-      if (bytesRead === 0) return;
-      position += bytesRead;
-      yield decoder.write(block.subarray(0, bytesRead));
-    }
-  };
 }

@@ -3,13 +3,11 @@
  * written in batches, so a crash loses the latest ones. If the disk is full or too slow, lines are
  * dropped and counted.
  */
-import { mkdir, open, rename, rm } from 'node:fs/promises';
+import { mkdir, open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
-import { LOG_BYTES_MAX } from './log-files.fs.ts';
-import { partsOf } from './log-rotation.ts';
+import { LOG_BYTES_MAX, partsOf, rotate } from './log-rotation.ts';
 
 /** How long lines are buffered. */
 const FLUSH_MS = 100;
@@ -114,7 +112,7 @@ export class AccessFiles {
       await file.truncate(size);
       throw error;
     }
-    if (size + text.length >= bytesMax) await rotate(path);
+    if (size + text.length >= bytesMax) rotate(path);
   }
 }
 
@@ -123,21 +121,3 @@ const lostLine = (clock: Clock, lost: number): string =>
     ? ''
     : `{"level":"warn","ts":${clock.now() / 1000},"msg":"${lost} requests are missing here: ` +
       'they could not be written to disk"}\n';
-
-/** Shifts the parts, overwriting the oldest. */
-async function rotate(path: string): Promise<void> {
-  const [oldest = '', ...others] = partsOf(path);
-  let free = oldest;
-  for (const part of others) {
-    await renameIfExists(part, free);
-    free = part;
-  }
-}
-
-async function renameIfExists(from: string, to: string): Promise<void> {
-  try {
-    await rename(from, to);
-  } catch (error) {
-    if (codeOf(error) !== 'ENOENT') throw error;
-  }
-}

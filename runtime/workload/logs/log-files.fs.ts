@@ -2,20 +2,17 @@ import assert from 'node:assert/strict';
 import { constants, statSync } from 'node:fs';
 import { appendFile, mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
 import type { LogFiles } from '../../../actors/workload/ports/process.ts';
-import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
+import type { Clock } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
-import { serializeByKey } from '../../../machines/kernel/serialize.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { followLogs, type LogLine } from './log-follow.ts';
-import { rotateLog } from './log-rotation.ts';
+import type { LogPipes } from './log-pipes.ts';
+import { LOG_BYTES_MAX } from './log-rotation.ts';
 import { tailLog } from './log-tail.ts';
-import { createLogCheckpoints } from './log-times.ts';
+import { limitUnpipedLog } from './unpiped-log.ts';
 
-/** A log is rotated when it reaches this size. */
-export const LOG_BYTES_MAX = 10 * 1024 * 1024;
 /** The number of logs of exited instances that `prune` keeps per app. */
 export const LOGS_RETAINED = 20;
 
@@ -43,7 +40,9 @@ interface LogSelection {
 interface LogFilesOptions {
   readonly folder: string;
   readonly clock: Clock;
-  /** Default LOG_BYTES_MAX. */
+  /** `limit` leaves the logs of these pipes to the log writer. */
+  readonly pipes?: Pick<LogPipes, 'leadsTo'>;
+  /** The size for `limit`. Default LOG_BYTES_MAX. */
   readonly bytesMax?: number;
   /** The length at which lines are truncated when read. Default LINE_CHARS_MAX. */
   readonly charsMax?: number;
@@ -51,12 +50,10 @@ interface LogFilesOptions {
 
 /**
  * Keeps one log per recorded instance, plus at most LOGS_RETAINED logs of exited instances per app.
- * Each log uses about LOG_BYTES_MAX × (LOG_COPIES + 1), however fast it is written. File system
- * errors reject with MESH_ERR_LOGS_FAILED.
+ * File system errors reject with MESH_ERR_LOGS_FAILED.
  */
 export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
-  const { folder, clock, bytesMax = LOG_BYTES_MAX, charsMax } = options;
-  const locked = serializeByKey();
+  const { folder, clock, pipes, bytesMax = LOG_BYTES_MAX, charsMax } = options;
   const folderOf = (app: string): string => {
     assert(isName(app), `"${app}" is not a valid app name.`);
     return join(folder, app);
@@ -70,7 +67,7 @@ export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
     { signal, lines = 0, sinceMs = 0 }: LogSelection,
   ): AsyncGenerator<readonly LogLine[]> {
     try {
-      const of = { folder: folderOf(app), clock, charsMax, locked };
+      const of = { folder: folderOf(app), clock, charsMax };
       yield* followLogs({ ...of, lines, sinceMs, signal });
     } catch (error) {
       throw logsFailed(`Following the logs of ${app}`, error);
@@ -85,23 +82,21 @@ export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
         return path;
       }),
     tail: (app, instance, lines) =>
-      attempt(`Reading the log of ${instance}`, async () => {
-        const path = pathOf(app, instance);
-        return await locked(path, () => tailLog(path, lines, charsMax));
-      }),
+      attempt(`Reading the log of ${instance}`, () =>
+        tailLog(pathOf(app, instance), lines, charsMax),
+      ),
     note: (app, instance, message) =>
       attempt(`Writing to the log of ${instance}`, async () => {
         const path = pathOf(app, instance);
         const flag = constants.O_WRONLY | constants.O_APPEND | constants.O_NOFOLLOW;
-        await locked(path, () => appendFile(path, `[mesh] ${message}\n`, { flag }));
+        await appendFile(path, `[mesh] ${message}\n`, { flag });
       }),
     limit(app, instance, onError) {
       const path = pathOf(app, instance);
-      const rotate = (): Promise<boolean> =>
-        attempt(`Rotating the log of ${instance}`, () =>
-          locked(path, () => rotateLog(path, bytesMax)),
-        );
-      return limitLog(path, { bytesMax, clock }, rotate, onError);
+      if (pipes?.leadsTo(path) === true) return () => undefined;
+      return limitUnpipedLog(path, { bytesMax, clock }, (error) =>
+        onError(logsFailed(`Rotating the log of ${instance}`, error)),
+      );
     },
     async *follow(app, selection) {
       for await (const lines of followBatches(app, selection))
@@ -156,50 +151,4 @@ async function pruneLogs(folder: string, keep: ReadonlySet<string>): Promise<voi
 function noneIfMissing(error: unknown): string[] {
   if (codeOf(error) === 'ENOENT') return [];
   throw error;
-}
-
-/** How often a log's size is checked. A check takes microseconds. */
-const POLL_MS = 250;
-/** The interval used while a log grows by at least an eighth of its limit between checks. */
-const BUSY_POLL_MS = 10;
-
-/**
- * Rotates a log as needed until unsubscribed, and then checks one last time. Consecutive failures
- * are reported once.
- */
-function limitLog(
-  path: string,
-  { bytesMax, clock }: { readonly bytesMax: number; readonly clock: Clock },
-  rotate: () => Promise<boolean>,
-  onError: (error: unknown) => void,
-): Unsubscribe {
-  const checkpoints = createLogCheckpoints(path);
-  let size = 0;
-  let hasFailed = false;
-  let isOver = false;
-  let timer: TimerId = null;
-  const poll = async (): Promise<void> => {
-    const before = size;
-    try {
-      const found = statSync(path, { throwIfNoEntry: false });
-      size = found?.size ?? 0;
-      if (found !== undefined) checkpoints.note(found);
-      if (size >= bytesMax && (await rotate())) checkpoints.rotated();
-      hasFailed = false;
-    } catch (error) {
-      if (!hasFailed) onError(error);
-      hasFailed = true;
-    }
-    if (isOver) return;
-    const isBusy = !hasFailed && Math.abs(size - before) >= bytesMax / 8;
-    timer = clock.setTimeout(run, isBusy ? BUSY_POLL_MS : POLL_MS);
-  };
-  const run = (): void => void poll();
-  run();
-  return () => {
-    if (isOver) return;
-    isOver = true;
-    clock.clearTimeout(timer);
-    run();
-  };
 }

@@ -1,23 +1,17 @@
 /** Follows all logs in a folder as they are written. */
-import { open, readdir, stat } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
 import type { Stats } from 'node:fs';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { LogCursor } from './log-cursor.ts';
 import { LineSplitter } from './log-lines.ts';
-import { LOG_COPIES, NOTE_BYTES_MAX, shiftOf } from './log-rotation.ts';
 import { withTimes, type TimedLine } from './line-time.ts';
 import { readTail, type Tail } from './log-tail.ts';
 import { readCheckpoints } from './log-times.ts';
 
 /** How often the folder is polled. */
 const FOLLOW_POLL_MS = 100;
-/**
- * The most that is read from one log at a time, so that a chatty instance does not starve the
- * others.
- */
-const CHUNK_BYTES = 64 * 1024;
 const SUFFIX = '.log';
-const NO_COPY = '';
 
 export interface LogLine {
   readonly instance: string;
@@ -37,15 +31,11 @@ export interface FollowOptions {
   readonly signal: AbortSignal | undefined;
   /** The length at which lines are truncated. Default LINE_CHARS_MAX. */
   readonly charsMax?: number | undefined;
-  /** Runs `work` while rotation of that log is blocked. */
-  readonly locked: <T>(path: string, work: () => Promise<T>) => Promise<T>;
 }
 
 interface Followed {
   readonly splitter: LineSplitter;
-  offset: number;
-  /** Identifies the newest rotated copy, so it changes with each rotation. */
-  copy: string;
+  readonly cursor: LogCursor;
 }
 
 /**
@@ -55,7 +45,7 @@ interface Followed {
 export async function* followLogs(
   options: FollowOptions,
 ): AsyncGenerator<readonly LogLine[], void, void> {
-  const { folder, clock, signal, locked } = options;
+  const { folder, clock, signal } = options;
   const followed = new Map<string, Followed>();
   const isOver = (): boolean => signal?.aborted === true;
   for (let isFirst = true; !isOver(); isFirst = false) {
@@ -66,14 +56,15 @@ export async function* followLogs(
     for (const name of names) {
       const path = `${folder}/${name}`;
       const instance = name.slice(0, -SUFFIX.length);
-      const log = followed.get(name);
-      const lines = await locked(path, async () => {
-        if (log !== undefined) return seenNow(await readNewLines(path, log), clock.now());
-        const start = await startOf(path, isFirst ? options.lines : null, options);
-        followed.set(name, start.log);
-        return start.lines;
-      });
-      isBusy ||= lines.length > 0 || log === undefined;
+      const known = followed.get(name);
+      const { log, lines } = known
+        ? {
+            log: known,
+            lines: seenNow(known.splitter.push(await known.cursor.read()), clock.now()),
+          }
+        : await startOf(path, isFirst ? options.lines : null, options);
+      followed.set(name, log);
+      isBusy ||= lines.length > 0 || known === undefined;
       for (const line of lines) found.push({ instance, ...line });
     }
     const due = found.filter(({ atMs }) => !isFirst || atMs >= options.sinceMs);
@@ -100,13 +91,13 @@ async function startOf(
   lines: number | null,
   { charsMax, signal }: FollowOptions,
 ): Promise<{ readonly log: Followed; readonly lines: readonly TimedLine[] }> {
-  const copy = await nameOf(`${path}.1`);
-  const log: Followed = { splitter: new LineSplitter(charsMax), offset: 0, copy };
-  if (lines === null) return { log, lines: [] };
+  const splitter = new LineSplitter(charsMax);
+  if (lines === null) return { log: { splitter, cursor: new LogCursor(path) }, lines: [] };
   const tail = await readTail(path, lines, charsMax);
   // A follower gets an unfinished line once it is complete. Most of it may already be in a rotated
   // copy.
-  log.offset = Math.max(0, tail.size - tail.unfinished);
+  const offset = Math.max(0, tail.size - tail.unfinished);
+  const log = { splitter, cursor: new LogCursor(path, tail.newestCopy, offset) };
   const seen = await timedLinesOf(path, tail);
   return { log, lines: tail.unfinished > 0 && signal !== undefined ? seen.slice(0, -1) : seen };
 }
@@ -117,7 +108,7 @@ const seenNow = (lines: readonly string[], seenMs: number): TimedLine[] =>
     seenMs,
   );
 
-/** Lines written since the last size check get the file's modification time. */
+/** Lines written since the last checkpoint get the file's modification time. */
 async function timedLinesOf(path: string, { lines, ends, copied }: Tail): Promise<TimedLine[]> {
   const checkpoints = readCheckpoints(path, copied);
   const changedMs = (await factsOf(path))?.mtimeMs ?? 0;
@@ -134,74 +125,6 @@ async function factsOf(path: string): Promise<Stats | null> {
     return await stat(path);
   } catch (error) {
     if (codeOf(error) === 'ENOENT') return null;
-    throw error;
-  }
-}
-
-/**
- * Returns an identity that survives renames. The inode number alone is not enough, because it is
- * reused.
- */
-async function nameOf(path: string): Promise<string> {
-  const facts = await factsOf(path);
-  return facts === null ? NO_COPY : `${facts.ino}/${facts.birthtimeMs}`;
-}
-
-async function readNewLines(path: string, log: Followed): Promise<string[]> {
-  const copy = await copyOf(path, log);
-  if (copy !== null) {
-    // A copy keeps the log's offsets, moved by `shift`, so reading resumes where it stopped.
-    const shift = shiftOf(await readChunk(copy.path, 0, NOTE_BYTES_MAX));
-    // Skip the bytes that were dropped from the copy.
-    log.offset = Math.max(log.offset, shift);
-    const chunk = await readChunk(copy.path, log.offset - shift);
-    if (chunk.length > 0) return take(log, chunk);
-    log.copy = copy.name;
-    log.offset = 0;
-    return readNewLines(path, log);
-  }
-  if (((await factsOf(path))?.size ?? 0) < log.offset) {
-    if ((await copyOf(path, log)) !== null) return readNewLines(path, log);
-    // Something else truncated the log, so its content is gone.
-    log.offset = 0;
-  }
-  return take(log, await readChunk(path, log.offset));
-}
-
-/**
- * Returns the copy that the followed log was rotated to since the last read, or null if it was not
- * rotated.
- */
-async function copyOf(
-  path: string,
-  log: Followed,
-): Promise<{ readonly path: string; readonly name: string } | null> {
-  let next: { readonly path: string; readonly name: string } | null = null;
-  for (let number = 1; number <= LOG_COPIES; number++) {
-    const name = await nameOf(`${path}.${number}`);
-    if (name === log.copy) return next;
-    if (name !== NO_COPY) next = { path: `${path}.${number}`, name };
-  }
-  if (log.copy === NO_COPY) return next;
-  // The log was rotated more often than copies are kept, so read everything that remains.
-  log.copy = NO_COPY;
-  log.offset = 0;
-  return next;
-}
-
-function take(log: Followed, chunk: Buffer): string[] {
-  log.offset += chunk.length;
-  return log.splitter.push(chunk);
-}
-
-async function readChunk(path: string, offset: number, size = CHUNK_BYTES): Promise<Buffer> {
-  try {
-    await using handle = await open(path, 'r');
-    const chunk = Buffer.alloc(size);
-    const { bytesRead } = await handle.read(chunk, 0, size, offset);
-    return chunk.subarray(0, bytesRead);
-  } catch (error) {
-    if (codeOf(error) === 'ENOENT') return Buffer.alloc(0);
     throw error;
   }
 }

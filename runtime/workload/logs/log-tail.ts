@@ -2,12 +2,14 @@
 import { open, type FileHandle } from 'node:fs/promises';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { LINE_CHARS_MAX, TAIL_LINES_MAX, lineBytes, lineText } from './log-lines.ts';
-import { partsOf } from './log-rotation.ts';
+import { copiesOf, wasRotated, type Copy } from './log-rotation.ts';
 
 /** How far back to search for lines. */
 const TAIL_BYTES_MAX = 64 * 1024 * 1024;
 const WINDOW_BYTES = 64 * 1024;
 const NEWLINE = 0x0a;
+/** Only an app that prints hundreds of megabytes a second can disturb this many attempts. */
+const OPEN_TRIES = 10;
 
 interface Part {
   readonly handle: FileHandle;
@@ -21,11 +23,13 @@ class LogReader {
   readonly size: number;
   /** The size of the live file. */
   readonly liveSize: number;
+  readonly newestCopy: Copy | undefined;
   readonly #parts: readonly Part[];
   #window: Buffer = Buffer.alloc(0);
   #windowAt = 0;
 
-  constructor(parts: readonly Part[]) {
+  constructor(parts: readonly Part[], newestCopy: Copy | undefined) {
+    this.newestCopy = newestCopy;
     this.#parts = parts;
     this.size = parts.reduce((sum, { size }) => sum + size, 0);
     this.liveSize = parts.findLast(({ isLive }) => isLive)?.size ?? 0;
@@ -57,16 +61,25 @@ class LogReader {
 }
 
 async function openLog(path: string): Promise<LogReader> {
+  for (let tries = 1; ; tries++) {
+    const copies = copiesOf(path);
+    const reader = await openParts(path, copies);
+    if (tries === OPEN_TRIES || !wasRotated(path, copies)) return reader;
+    await reader[Symbol.asyncDispose]();
+  }
+}
+
+async function openParts(path: string, copies: readonly Copy[]): Promise<LogReader> {
   const parts: Part[] = [];
   let from = 0;
-  for (const name of partsOf(path)) {
+  for (const name of [...copies.map((copy) => copy.path), path]) {
     const handle = await openIfExists(name);
     if (handle === null) continue;
     const { size } = await handle.stat();
     parts.push({ handle, isLive: name === path, from, size });
     from += size;
   }
-  return new LogReader(parts);
+  return new LogReader(parts, copies.at(-1));
 }
 
 async function openIfExists(path: string): Promise<FileHandle | null> {
@@ -100,6 +113,7 @@ export interface Tail {
   readonly size: number;
   /** The length in bytes of an unfinished last line, or 0. */
   readonly unfinished: number;
+  readonly newestCopy: Copy | undefined;
 }
 
 /** Like `tailLog`, but also returns the offsets needed to continue reading. */
@@ -124,7 +138,8 @@ export async function readTail(
   const isFinished = reader.size === 0 || last[0] === NEWLINE;
   const unfinished = isFinished ? 0 : reader.size - (found.at(-1) ?? 0);
   const copied = reader.size - reader.liveSize;
-  return { lines: texts, ends, copied, size: reader.liveSize, unfinished };
+  const { liveSize: size, newestCopy } = reader;
+  return { lines: texts, ends, copied, size, unfinished, newestCopy };
 }
 
 /** Returns the start offsets of the last `count` lines, in ascending order. */

@@ -1,60 +1,42 @@
 /**
  * Records a log's length over time in `X.log.times`, so that lines without timestamps can be dated.
- * Apps write to their logs directly, so the mesh polls the length four times a second.
  *
- * Each line is `MS LENGTH`. The line `0 -COPIED EXCLUDED` marks a rotation: the log became a copy
- * of COPIED bytes, with its first EXCLUDED bytes dropped.
+ * Each line is `MS LENGTH`. The line `0 -COPIED` marks a rotation: the log became a copy of COPIED
+ * bytes. Up to 0.6.0, a third number says how many bytes were dropped from the start of the copy.
  */
 import {
   appendFileSync,
-  closeSync,
-  openSync,
   readFileSync,
-  readSync,
   renameSync,
   statSync,
   writeFileSync,
   type Stats,
 } from 'node:fs';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import { NOTE_BYTES_MAX, shiftOf } from './log-rotation.ts';
 
 const SUFFIX = '.times';
 /** Enough for about 20,000 entries. At this size, the older half is discarded. */
 const BYTES_MAX = 512 * 1024;
-/** The minimum time between entries, because a fast-growing log is polled more often. */
-const PAUSE_MS = 200;
 
-export interface LogCheckpoints {
-  /** Records the log's current size and modification time. */
-  note(found: Pick<Stats, 'size' | 'mtimeMs'>): void;
-  /** Records that the log was just rotated and is now empty. */
-  rotated(): void;
+type Length = Pick<Stats, 'size' | 'mtimeMs'>;
+
+/** Records a log's size at its modification time. */
+export const noteLength = (path: string, { size, mtimeMs }: Length): void =>
+  add(path + SUFFIX, `${Math.ceil(mtimeMs)} ${size}`);
+
+/** Records that the log has just become `copy`, and is now empty. */
+export function noteRotation(path: string, copy: Length): void {
+  noteLength(path, copy);
+  add(path + SUFFIX, `0 -${copy.size}`);
 }
 
-export function createLogCheckpoints(path: string): LogCheckpoints {
-  const times = path + SUFFIX;
-  let last = { size: 0, mtimeMs: 0 };
-  const add = (line: string): void => {
-    try {
-      appendFileSync(times, `${line}\n`, { mode: 0o600 });
-      if (statSync(times).size > BYTES_MAX) halve(times);
-    } catch {
-      // The disk may be full. Lines without a timestamp then get the time of a later entry.
-    }
-  };
-  return {
-    note({ size, mtimeMs }) {
-      if (size === last.size || mtimeMs - last.mtimeMs < PAUSE_MS) return;
-      last = { size, mtimeMs };
-      add(`${Math.ceil(mtimeMs)} ${size}`);
-    },
-    rotated() {
-      last = { size: 0, mtimeMs: 0 };
-      const copy = `${path}.1`;
-      add(`0 -${statSync(copy).size} ${shiftOf(headOf(copy))}`);
-    },
-  };
+function add(times: string, line: string): void {
+  try {
+    appendFileSync(times, `${line}\n`, { mode: 0o600 });
+    if (statSync(times).size > BYTES_MAX) halve(times);
+  } catch {
+    // The disk may be full. Lines without a timestamp then get the time of a later entry.
+  }
 }
 
 function halve(times: string): void {
@@ -63,16 +45,6 @@ function halve(times: string): void {
     mode: 0o600,
   });
   renameSync(`${times}.tmp`, times);
-}
-
-function headOf(path: string): Buffer {
-  const fd = openSync(path, 'r');
-  try {
-    const head = Buffer.alloc(NOTE_BYTES_MAX);
-    return head.subarray(0, readSync(fd, head));
-  } finally {
-    closeSync(fd);
-  }
 }
 
 interface Checkpoint {
@@ -98,7 +70,7 @@ export function readCheckpoints(path: string, start: number): readonly Checkpoin
     const [atMs = 0, length = 0, leftOut = 0] = line.split(' ').map(Number);
     if (length < 0) [from, shift] = [from + length, leftOut];
     // Skip entries from before the log was externally truncated.
-    else if (length > shift && from + length - shift < before) {
+    else if (length > shift && from + length - shift <= before) {
       before = from + length - shift;
       checkpoints.push({ offset: before, atMs });
     }

@@ -2,7 +2,6 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import {
   closeSync,
-  constants,
   existsSync,
   fchownSync,
   openSync,
@@ -32,12 +31,13 @@ import { outwardOf } from '../image/links.ts';
 import { imageSteps } from '../image/runc.ts';
 import { findServerProgram } from '../inspection/app-program.ts';
 import { inspect } from '../inspection/inspect.ts';
+import { LOG_FLAGS } from '../logs/log-appender.ts';
+import type { LogPipes } from '../logs/log-pipes.ts';
 import { userFlags } from './app-user.ts';
 import { findControlGroups, type ControlGroups } from './control-groups.ts';
 import { ExitWatcher } from './exit-watcher.ts';
 import { GracefulStops } from './graceful-stops.ts';
 import { inheritedFds } from './inherited-fds.ts';
-import { findRelay, flushRelay, forgetRelay, openRelay, replaceSpare } from './log-relay.ts';
 import { openNetwork, type OpenNetwork } from './own-network.ts';
 import { limitForwarders, portsToForward, processesOf } from './own-ports.ts';
 import { isRunning, orNull, readBootId, readStat, requireProc } from './proc.ts';
@@ -72,8 +72,8 @@ interface ProcessesOptions {
   readonly reapTimeoutMs?: number;
   /** Called if an instance's log cannot be written. The instance then starts without a log. */
   readonly onNoLog?: (instance: string, error: unknown) => void;
-  /** Called the first time that an instance has to write to its log without a relay. */
-  readonly onNoRelay?: (error: unknown) => void;
+  /** Without them, a process writes to its log itself. That suits only the mesh's own programs. */
+  readonly pipes?: LogPipes;
   /** Default: this server's cgroups, if they are usable. */
   readonly groups?: ControlGroups | null;
   /** See `inspect`. */
@@ -97,8 +97,8 @@ export function createProcesses(options: ProcessesOptions): Processes {
   const stops = new GracefulStops(clock, exits);
   const prlimit = canMark() ? programOnPath('prlimit') : null;
   const memory = new MemoryWatch(clock);
-  const { groups = findControlGroups(), pool } = options;
-  let { onNoRelay } = options;
+  const { groups = findControlGroups(), pool, pipes } = options;
+  const flushLogs = async (): Promise<void> => pipes?.flush();
 
   const isOver = (identity: ProcessIdentity): boolean =>
     memory.isOver(identity) || (groups?.isOverMemory(identity.token) ?? false);
@@ -108,12 +108,8 @@ export function createProcesses(options: ProcessesOptions): Processes {
     stops.cancel(identity);
     const killed = groups?.kill(identity.token) ?? 0;
     const endedAtTicks = exits.endedAtTicks(identity);
-    const [others] = await Promise.all([
-      reapGroup(identity, { clock, timeoutMs, endedAtTicks }),
-      findRelay(identity.token),
-    ]);
-    await flushRelay(identity.token);
-    forgetRelay(identity.token);
+    const others = await reapGroup(identity, { clock, timeoutMs, endedAtTicks });
+    await flushLogs();
     // A killed process takes a moment to leave its cgroup. A cgroup that remains is removed the
     // next time the runtime starts.
     for (let left = REMOVE_TRIES; left > 0 && groups?.remove(identity.token) === false; left--)
@@ -142,10 +138,7 @@ export function createProcesses(options: ProcessesOptions): Processes {
         signal,
         masked,
         onNoLog,
-        onNoRelay(error) {
-          onNoRelay?.(error);
-          onNoRelay = undefined;
-        },
+        pipes,
         prlimit,
         groups,
         pool,
@@ -156,7 +149,7 @@ export function createProcesses(options: ProcessesOptions): Processes {
       let isWatched = true;
       const unwatch = stops.watch(identity, (exit) => {
         const seen: ProcessExit = isOver(identity) ? { ...exit, isOverMemory: true } : exit;
-        void flushRelay(identity.token).then(() => isWatched && listener(seen));
+        void flushLogs().then(() => isWatched && listener(seen));
       });
       return () => {
         isWatched = false;
@@ -246,9 +239,6 @@ function preloadExeca(): void {
   preload ??= setTimeout(load, PRELOAD_DELAY_MS).unref();
 }
 
-const LOG_FLAGS =
-  constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW;
-
 interface LaunchOptions extends Tools {
   readonly clock: Clock;
   /**
@@ -261,7 +251,7 @@ interface LaunchOptions extends Tools {
   readonly masked: readonly number[];
   /** Called if an instance's log cannot be written. The instance then starts without a log. */
   readonly onNoLog: (instance: string, error: unknown) => void;
-  readonly onNoRelay: (error: unknown) => void;
+  readonly pipes: LogPipes | undefined;
 }
 
 interface Child {
@@ -326,11 +316,8 @@ async function launchIn(
     try {
       return await launchOnce(spec, command, options, execa);
     } catch (error) {
-      await flushRelay(spec.token);
-      forgetRelay(spec.token);
+      await options.pipes?.flush();
       if (!isBusy(error) || attempt >= BUSY_RETRIES) throw error;
-    } finally {
-      setImmediate(replaceSpare);
     }
     await pause(options.clock, BUSY_PAUSE_MS);
   }
@@ -345,8 +332,9 @@ async function launchOnce(
   const logBytes = command.isSandboxed ? sizeOf(spec.logPath) : null;
   using opened = new DisposableStack();
   const [log, nothing] = openStreams(spec, opened, options.onNoLog);
-  const isDiscarded = log === nothing || spec.logPath === '/dev/null';
-  const output = isDiscarded || spec.logsDirectly ? log : await relayTo(log, spec, opened, options);
+  const pipe = spec.logPath === '/dev/null' ? null : await options.pipes?.open(spec.logPath);
+  if (typeof pipe === 'number') giveToUser(opened.adopt(pipe, closeSync), spec);
+  const output = pipe ?? log;
   const child = start(spec, command, { output, nothing, masked: options.masked }, execa);
   opened.dispose();
   const { pid } = child.process;
@@ -361,7 +349,7 @@ async function launchOnce(
   if (command.tools.length === 0) return identity;
   const program = await executed(spec, command, child, clock);
   const mayNotHaveRun = logBytes !== null && program === pid && child.process.exitCode === 1;
-  if (mayNotHaveRun) await flushRelay(spec.token);
+  if (mayNotHaveRun) await options.pipes?.flush();
   if (mayNotHaveRun && hasLostMount(spec.logPath, logBytes))
     throw processError(
       'MESH_ERR_PROCESS_SPAWN_FAILED',
@@ -385,23 +373,6 @@ function sizeOf(path: string): number {
   } catch {
     // `openStreams` creates the log, or reports why it cannot.
     return 0;
-  }
-}
-
-/** Returns a pipe to a log relay, or the log itself if no relay can be started. */
-async function relayTo(
-  log: number,
-  spec: ProcessSpec,
-  opened: DisposableStack,
-  { onNoRelay }: LaunchOptions,
-): Promise<number> {
-  try {
-    const pipe = await openRelay(spec, opened);
-    giveToUser(pipe, spec);
-    return pipe;
-  } catch (error) {
-    onNoRelay(error);
-    return log;
   }
 }
 
@@ -466,7 +437,7 @@ function openStreams(
       if (spec.logPath !== '/dev/null') giveToUser(log, spec);
       return [log, nothing];
     } catch (error) {
-      // A full disk is not the app's fault, so start the app and discard its output.
+      // A full disk is not the app's fault, so start the app anyway.
       onNoLog(spec.instance, error);
       return [nothing, nothing];
     }

@@ -1,9 +1,9 @@
-import { closeSync, existsSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { ExecStep, JobRun } from '../../../mesh/control/mesh-control.ts';
 import { homePaths } from '../../../system/home.ts';
+import { LogCursor } from '../../../workload/logs/log-cursor.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { withServerWarnings } from '../../output/all-servers.ts';
@@ -44,7 +44,6 @@ function formatOutcome({ startedAt, endedAt, exitCode, signal, failure, missed }
 }
 
 const POLL_MS = 20;
-const BLOCK_BYTES = 65_536;
 
 /** Runs a job and exits with the job's exit code. */
 export const runJob: Run = async (invocation) => {
@@ -70,7 +69,10 @@ async function followCommand(
   const reading = steps[Symbol.asyncIterator]();
   const first = await reading.next();
   const instance = first.done === true ? '' : first.value.instance;
-  const output = createTail(join(homePaths(home).logs, app, `${instance}.log`));
+  const log = new LogCursor(join(homePaths(home).logs, app, `${instance}.log`));
+  const copyOutput = async (): Promise<void> => {
+    if (!out.json) for await (const chunk of log.rest()) process.stdout.write(chunk);
+  };
   // If the job runs on another server, its output arrives with the steps.
   const lastStep = async (): Promise<ExecStep | undefined> => {
     for (;;) {
@@ -84,34 +86,12 @@ async function followCommand(
   // A failure is rethrown below, after the remaining output is printed.
   const end = ended.finally(() => (isFinished = true)).catch(() => undefined);
   while (!isFinished) {
-    if (!out.json) output.copy();
+    await copyOutput();
     await Promise.race([pause(POLL_MS), end]);
   }
-  if (!out.json) output.copy();
+  await copyOutput();
   const last = await ended;
   if (out.json) out.data(last, () => '');
   if (typeof last?.signal === 'string') out.note(`The job was killed by ${last.signal}.`);
   return (last?.exitCode ?? EXIT.failed) as ExitCode;
-}
-
-/** Copies whatever is appended to a file to stdout. The file need not exist yet. */
-function createTail(path: string) {
-  let position = 0;
-  const block = Buffer.alloc(BLOCK_BYTES);
-  return {
-    copy(): void {
-      if (!existsSync(path)) return;
-      const fd = openSync(path, 'r');
-      try {
-        for (;;) {
-          const read = readSync(fd, block, 0, BLOCK_BYTES, position);
-          if (read === 0) return;
-          position += read;
-          process.stdout.write(Buffer.from(block.subarray(0, read)));
-        }
-      } finally {
-        closeSync(fd);
-      }
-    },
-  };
 }

@@ -1,6 +1,4 @@
 /** @module-tag slow */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import {
   appendFileSync,
   readdirSync,
@@ -10,8 +8,11 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { setImmediate as turn } from 'node:timers/promises';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
+import { LogAppender } from '../../../../runtime/workload/logs/log-appender.ts';
+import { LogCursor } from '../../../../runtime/workload/logs/log-cursor.ts';
 import {
   createLogFiles,
   LOGS_RETAINED,
@@ -42,10 +43,9 @@ describe('LogFiles', () => {
   }
 
   const errors: unknown[] = [];
-  /** Looks at the size once; reading waits for a rotation that has begun. */
-  const rotate = async (): Promise<void> => {
+  /** Looks at the size once. */
+  const rotate = (): void => {
     logs.limit(APP, 'shop-1', (error) => errors.push(error))();
-    await logs.tail(APP, 'shop-1', 0);
     expect(errors.splice(0)).toEqual([]);
   };
 
@@ -113,11 +113,11 @@ describe('LogFiles', () => {
     });
   });
 
-  describe('limit', () => {
+  describe('limit, for a log without a pipe', () => {
     it('does not rotate a missing or small log', async () => {
-      await rotate();
+      rotate();
       await logWith('x'.repeat(999));
-      await rotate();
+      rotate();
       expect(readdirSync(folder.file('logs/shop'))).not.toContain('shop-1.log.1');
     });
 
@@ -125,7 +125,7 @@ describe('LogFiles', () => {
       const path = await logs.prepare(APP, 'shop-1');
       for (let round = 0; round < 5; round++) {
         appendFileSync(path, `${String(round).repeat(1_200)}\n`);
-        await rotate();
+        rotate();
       }
       const files = readdirSync(folder.file('logs/shop')).toSorted();
       expect(files.pop()).toBe('shop-1.log.times');
@@ -140,32 +140,12 @@ describe('LogFiles', () => {
       const path = await logs.prepare(APP, 'shop-1');
       const all = lines(0, 10_000);
       writeFileSync(path, textOf(all));
-      await rotate();
+      rotate();
       const [note, ...kept] = readFileSync(`${path}.1`, 'utf8').trimEnd().split('\n');
-      expect(note).toMatch(/^\[mesh\] \d+ bytes were left out here: /);
+      expect(note).toMatch(/^\[mesh\] \d+ bytes of output were dropped here/);
       expect(kept).toEqual(all.slice(-kept.length));
       expect(textOf(kept).length).toBeLessThanOrEqual(1_000);
       expect(statSync(path).size).toBe(0);
-    });
-
-    it('keeps up with a program that writes as fast as it can', async () => {
-      const path = await logs.prepare(APP, 'shop-1');
-      const big = createLogFiles({
-        folder: folder.file('logs'),
-        clock: systemClock,
-        bytesMax: 1e6,
-      });
-      const writer = spawn('/bin/sh', ['-c', `exec >>"${path}"; yes | head -c 300000000`]);
-      const stop = big.limit(APP, 'shop-1', (error) => errors.push(error));
-      await once(writer, 'exit');
-      stop();
-      await big.tail(APP, 'shop-1', 0);
-      const sizes = readdirSync(dirname(path)).map(
-        (name) => statSync(join(dirname(path), name)).size,
-      );
-      expect(sizes.length).toBeLessThanOrEqual(5);
-      expect(sizes.reduce((sum, size) => sum + size)).toBeLessThan(6e6);
-      expect(errors).toEqual([]);
     });
 
     it(
@@ -177,28 +157,23 @@ describe('LogFiles', () => {
         const path = await logs.prepare(APP, 'shop-1');
         expect(() => writeFileSync(path, 'x'.repeat(100_000))).toThrow(/ENOSPC/);
         logs.limit(APP, 'shop-1', (error) => errors.push(error))();
-        await logs.tail(APP, 'shop-1', 0);
         expect(errors.splice(0)).toMatchObject([{ code: 'MESH_ERR_LOGS_FAILED' }]);
         expect(statSync(path).size).toBe(0);
         writeFileSync(path, 'it goes on\n');
       },
     );
 
-    it('preserves the line order of a process that writes continuously', async () => {
-      const path = await logs.prepare(APP, 'shop-1');
-      const script = 'i=0; while [ $i -lt 20000 ]; do echo "line $i"; i=$((i+1)); done';
-      const writer = spawn('/bin/sh', ['-c', `exec >>"${path}"; ${script}`], { stdio: 'ignore' });
-      await until(async () => {
-        await rotate();
-        return writer.exitCode !== null;
-      }, 'the last line');
-      const numbers = (await logs.tail(APP, 'shop-1', 10_000))
-        .map((line) => /^line (\d+)$/.exec(line)?.[1])
-        // What is written in the instant of a truncation may be lost, from inside a line on.
-        .filter((number) => number !== undefined)
-        .map(Number);
-      expect(numbers.length).toBeGreaterThan(0);
-      expect(numbers).toEqual([...new Set(numbers)].toSorted((a, b) => a - b));
+    it('leaves a log that has a pipe to the log writer', async () => {
+      const path = await logWith('x'.repeat(1_000));
+      const pipes = { leadsTo: (log: string) => log === path };
+      logs = createLogFiles({
+        folder: folder.file('logs'),
+        clock: systemClock,
+        bytesMax: 9,
+        pipes,
+      });
+      rotate();
+      expect(readdirSync(dirname(path))).toEqual(['shop-1.log']);
     });
   });
 
@@ -248,7 +223,7 @@ describe('LogFiles', () => {
       await until(() => follow.seen.length === 1, 'the start');
       for (let round = 0; round < 3; round++) {
         appendFileSync(path, textOf(lines(round * 130, (round + 1) * 130)));
-        await rotate();
+        rotate();
       }
       appendFileSync(path, 'end\n');
       await until(() => follow.seen.at(-1) === 'shop-1 end', 'the end');
@@ -256,36 +231,53 @@ describe('LogFiles', () => {
       expect(follow.seen).toEqual(expected);
     });
 
-    it('continues after a gap in a rotated file', async () => {
-      const path = await logWith('start\n');
+    it('loses no line while the log writer rotates the log', async () => {
+      const log = new LogAppender(await logWith('start\n'), 1_000);
       await using follow = following({ lines: 1 });
       await until(() => follow.seen.length === 1, 'the start');
-      const all = lines(0, 1_000);
-      appendFileSync(path, textOf(all));
-      await rotate();
-      appendFileSync(path, 'end\n');
-      await until(() => follow.seen.at(-1) === 'shop-1 end', 'the end');
-      const seen = follow.seen.slice(1, -1).map((line) => line.replace('shop-1 ', ''));
-      const notes = seen.filter((line) => line.startsWith('[mesh]'));
-      const read = seen.filter((line) => !line.startsWith('[mesh]'));
-      // It may have read everything just before the rotation.
-      expect(notes).toHaveLength(read.length === all.length ? 0 : 1);
-      expect(read).toEqual(all.slice(-read.length));
+      for (let from = 0; from < 600; from += 200) {
+        for (const line of lines(from, from + 200)) {
+          for (const part of [line, '\n']) log.write(Buffer.from(part));
+          await turn();
+        }
+        await until(() => follow.seen.length > from + 200, 'the lines');
+      }
+      expect(follow.seen.slice(1)).toEqual(lines(0, 600).map((line) => `shop-1 ${line}`));
+    });
+
+    it('says so if lines were rotated away before it could read them', async () => {
+      const log = new LogAppender(await logWith(''), 1);
+      const cursor = new LogCursor(await logs.prepare(APP, 'shop-1'));
+      await cursor.read();
+      for (const line of lines(0, 5)) log.write(Buffer.from(`${line}\n`));
+      const text = (await Array.fromAsync(cursor.rest())).join('');
+      expect(text).toMatch(/^\n\[mesh\] .*\nline 2\nline 3\nline 4\n$/);
+    });
+
+    it('dates the lines that the log writer appends, even after a rotation', async () => {
+      const path = await logs.prepare(APP, 'shop-1');
+      for (const [text, seconds] of [['a', 1_000], ['b', 2_000], ['c'.repeat(1_000)], ['d']]) {
+        new LogAppender(path, 1_000).write(Buffer.from(`${text}\n`));
+        if (seconds) utimesSync(path, seconds, seconds);
+      }
+      const found = await Array.fromAsync(logs.follow(APP, { lines: 9 }));
+      const recent = expect.toSatisfy((atMs) => atMs > 1e12);
+      expect(found.map(({ atMs }) => atMs)).toEqual([1e6, 2e6, recent, recent]);
     });
 
     it('estimates the time of lines without a timestamp, even after rotations', async () => {
       const path = await logs.prepare(APP, 'shop-1');
-      const write = async (text: string, seconds: number) => {
+      const write = (text: string, seconds: number) => {
         appendFileSync(path, text);
         utimesSync(path, seconds, seconds);
-        await rotate();
+        rotate();
       };
-      await write('a\nb\n', 1_000);
-      await write('c\n', 2_000);
-      await write(`${'d'.repeat(1_200)}\n`, 3_000);
-      await write(`e\n${'e'.repeat(1_000)}\n`, 4_000);
-      await write(textOf(lines(0, 1_000)), 5_000);
-      await write('f\n', 6_000);
+      write('a\nb\n', 1_000);
+      write('c\n', 2_000);
+      write(`${'d'.repeat(1_200)}\n`, 3_000);
+      write(`e\n${'e'.repeat(1_000)}\n`, 4_000);
+      write(textOf(lines(0, 1_000)), 5_000);
+      write('f\n', 6_000);
       const other = await logs.prepare(APP, 'shop-2');
       writeFileSync(other, 'between\n');
       utimesSync(other, 2_500, 2_500);
