@@ -22,7 +22,7 @@ import { keyId } from '../../workload/spore/signing.ts';
 import { certificateOf } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
 import type { DeploymentProgress, JobView } from '../control/mesh-control.ts';
-import { failureOf, wasInterrupted } from '../jobs/job-history.ts';
+import { blockedTimeOf, failureOf, formatBlocked, wasInterrupted } from '../jobs/job-history.ts';
 import { manifestOfPlan } from '../jobs/jobs.ts';
 import type { AppStatus, InstanceView } from '../../workload/mesh-status.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
@@ -280,7 +280,7 @@ const failedWith = (error: unknown): Verdict => ({
   why: [errorMessage(error), ...(error instanceof CodedError ? [error.hint] : [])].join(' '),
 });
 
-/** Marks a job as `failed` from a failed run until the next successful one. */
+/** Marks a job as `failed` from a failed or blocked run until the next successful one. */
 export async function withLastRun(
   status: AppStatus,
   jobOf: (app: string) => Promise<JobView>,
@@ -290,9 +290,12 @@ export async function withLastRun(
     const { runs } = await jobOf(status.app);
     const last = runs.find((run) => run.endedAt !== null && !wasInterrupted(run));
     const failure = last && failureOf(last);
-    if (!last || !failure) return status;
-    const why = `The run at ${last.startedAt} failed. ${failure} ${status.why}`;
-    return { ...status, state: 'failed', why, whyCode: 'run_failed' };
+    const blocked = blockedTimeOf(runs);
+    const problem = failure
+      ? `The run at ${last.startedAt} failed. ${failure}`
+      : blocked && `The ${formatBlocked(blocked)}.`;
+    if (!problem) return status;
+    return { ...status, state: 'failed', why: `${problem} ${status.why}`, whyCode: 'run_failed' };
   } catch (error) {
     // The job was stopped in the meantime.
     if (codeOf(error) === 'MESH_ERR_FABRIC_INVALID') return status;

@@ -21,6 +21,8 @@ const NOT_RUN = { startedAt: null, endedAt: null, exitCode: null, signal: null, 
 
 export interface RunRequest extends Pick<JobRun, 'instance' | 'due' | 'missed'> {
   readonly command: OneOff;
+  /** Records the run as skipped, without asking `admit`. Default: false. */
+  readonly isLate?: boolean;
   /** Default: no limit. */
   readonly timeoutMs?: number | undefined;
   /** Aborting stops the run. */
@@ -94,17 +96,18 @@ export class JobRuns {
     request: RunRequest,
     admit: (isOverlapping: boolean) => Promise<boolean>,
   ): Promise<{ readonly ended: Promise<JobRun> } | undefined> {
-    const { command, instance, due, missed } = request;
+    const { command, instance, due, missed, isLate = false } = request;
     const { app } = command;
     if (this.#state !== 'open') return undefined;
     if (due !== null && Date.parse(due) <= this.lastDueMs(app)) return undefined;
     const isOverlapping = this.#activeOf(app).length > 0;
     using stack = new DisposableStack();
     const run = this.#activate(request, stack);
-    const isAdmitted = await admit(isOverlapping);
+    const isAdmitted = !isLate && (await admit(isOverlapping));
     if (run.stop.signal.aborted) return undefined;
     if (!isAdmitted) {
-      await this.#record(app, { ...NOT_RUN, instance, due, missed: missed + 1 });
+      const why = isLate ? {} : { isBlocked: true };
+      await this.#record(app, { ...NOT_RUN, ...why, instance, due, missed: missed + 1 });
       return undefined;
     }
     const started = { ...NOT_RUN, instance, due, missed, startedAt: this.#now() };

@@ -1,5 +1,6 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, vi } from 'vitest';
+import { withLastRun } from '../../../../runtime/mesh/apps/mesh-view.ts';
 import { failureOf, wasInterrupted } from '../../../../runtime/mesh/jobs/job-history.ts';
 import { JOBS, jobsWorld } from '../../../support/jobs-world.ts';
 import { until } from '../../../support/until.ts';
@@ -21,11 +22,18 @@ describe('a scheduled job', () => {
     await using world = await jobsWorld();
     const [{ due, startedAt }] = await world.nextMinute();
     expect(world.host.running).toMatchObject([{ spec: { env: { MESH_JOB_DUE: due } } }]);
-    expect(await world.nextMinute()).toMatchObject([{ startedAt: null, missed: 1 }]);
+    expect(await world.nextMinute()).toMatchObject([
+      { startedAt: null, missed: 1, isBlocked: true },
+    ]);
+    const status = () =>
+      withLastRun({ app: 'hello', state: 'scheduled' }, (app) => world.jobs.view(app));
+    expect(await status()).toMatchObject({ state: 'failed' });
     expect(world.tree.snapshotOf(`${JOBS}/hello`).context.lastRunAtMs).toBe(Date.parse(startedAt));
     await world.exit(3);
     expect(world.history()[0]).toMatchObject({ due, exitCode: 3 });
     expect(await world.nextMinute()).toMatchObject([STARTED]);
+    await world.exit(0);
+    expect(await status()).toMatchObject({ state: 'scheduled' });
   });
 
   it('has a child actor only while it is deployed with a schedule', async () => {
