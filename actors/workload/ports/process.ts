@@ -33,11 +33,6 @@ export interface ProcessSpec {
   readonly confinement?: Confinement;
   /** The process inherits the caller's terminal and streams. Default: false. */
   readonly isAttached?: boolean;
-  /**
-   * The process writes to its log itself instead of through a pipe. It then fails on a full disk, but
-   * loses nothing if it exits right after a large write. Default: false.
-   */
-  readonly logsDirectly?: boolean;
   /** Gives the process its own network namespace. If absent, it uses the host network. */
   readonly network?: {
     /** The ports that the process needs to bind itself; empty if unknown. */
@@ -94,7 +89,7 @@ export interface Processes {
    * Calls the listener once, within 50 ms of the exit, even if the process is not a child of this
    * one. If it has already exited, the call comes on the next turn. After a stop signal, the call
    * waits until the instance's other processes have exited too, or until SIGKILL or `reap`. It
-   * also waits until the output of a process that this runtime started is in the log.
+   * also waits until the process's output is in the log.
    */
   watchExit(identity: ProcessIdentity, listener: (exit: ProcessExit) => void): Unsubscribe;
   /**
@@ -231,8 +226,8 @@ export interface LogFiles {
   /** Appends a line from the mesh to an existing log. */
   note(app: string, instance: string, message: string): Promise<void>;
   /**
-   * Keeps the log within its size limit until unsubscribed, however fast it grows. `onError` gets
-   * only the first of consecutive failures.
+   * Rotates the log until unsubscribed, unless the log writer does. That is needed for instances that
+   * 0.6.0 started. `onError` gets only the first of consecutive failures.
    */
   limit(app: string, instance: string, onError: (error: unknown) => void): Unsubscribe;
   /** Removes all but a few recent logs of instances that are not in `keep`. */
