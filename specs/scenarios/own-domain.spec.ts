@@ -20,6 +20,10 @@ const SHOP = 'shop.example.com';
 const APP = `require('node:http').createServer(({ headers }, response) =>
   response.end(JSON.stringify({ app: process.env.NAME, headers }))).listen(process.env.PORT);`;
 
+/** The mesh cannot choose the address at which a program other than Node listens. */
+const OTHER_APP = `import http.server as h, os
+h.HTTPServer(('0.0.0.0', int(os.environ['PORT'])), h.SimpleHTTPRequestHandler).serve_forever()`;
+
 const APPS = {
   shop: `hosts = ["${SHOP}", "http://old.example.com"]`,
   admin: '',
@@ -98,7 +102,9 @@ const ENTRANCES = {
   ],
 };
 
-describe('a visitor', needs('root', 'ip', 'curl', 'nginx', 'caddy', 'openssl'), () => {
+const PROGRAMS = ['ip', 'curl', 'nginx', 'caddy', 'openssl', 'python3', 'pasta'] as const;
+
+describe('a visitor', needs('root', ...PROGRAMS), () => {
   let lab: Lab;
   let server: LabServer;
   let visitor: LabServer;
@@ -138,13 +144,17 @@ describe('a visitor', needs('root', 'ip', 'curl', 'nginx', 'caddy', 'openssl'), 
     const tables = Object.entries(APPS).map(
       ([app, lines]) => `[apps.${app}]\nsource = "./app"\nenv.NAME = "${app}"\n${lines}\n`,
     );
+    const manifest = '{ "health": { "warmupMs": 20, "stableMs": 20 } }';
     put(lab.folder, {
       'cert.pem': cert + theAuthority().intermediate,
       'key.pem': key,
-      'site/apps.toml': tables.join('\n'),
+      'site/apps.toml': [...tables, '[apps.other]\nsource = "./other"\n'].join('\n'),
       'site/app/server.js': APP,
       'site/app/Procfile': 'web: node server.js\n',
-      'site/app/mesh.json': '{ "health": { "warmupMs": 20, "stableMs": 20 } }',
+      'site/app/mesh.json': manifest,
+      'site/other/server.py': OTHER_APP,
+      'site/other/Procfile': 'web: python3 server.py\n',
+      'site/other/mesh.json': manifest,
     });
   });
   afterAll(() => lab[Symbol.asyncDispose]());
