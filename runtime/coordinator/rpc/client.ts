@@ -64,8 +64,8 @@ export interface UserApiClient extends AsyncDisposable {
   readonly userApi: Calls<typeof UserAPI>;
   /**
    * Asks the Coordinator for evidence bound to this TLS session, and validates it. Rejects like
-   * `Validator.validate` or like any call. Anything sent before this succeeds went to an unattested
-   * server.
+   * `Validator.validate` or like any call. Until this succeeds, `recover` and `restoreHistory`
+   * reject with MESH_ERR_RPC_UNATTESTED, unless the connection was made with `roots`.
    */
   attest(validator: Validator, limits?: CallLimits): Promise<ProvenIdentity>;
   /** The DER certificate that the Coordinator presented. */
@@ -119,17 +119,36 @@ export async function connectUserApi(options: UserApiConnectOptions): Promise<Us
   const challenge = createChallenge(socket, peerPublicKeyOf(socket));
   const { transport, ...connection } = openSession(socket);
   const userApi = callsOf(UserAPI, transport);
+
+  let isVerified = options.roots !== undefined;
+  const withSeed =
+    <Args extends unknown[], Response>(call: (...args: Args) => Promise<Response>) =>
+    async (...args: Args): Promise<Response> => {
+      if (isVerified) return call(...args);
+      throw rpcError(
+        'MESH_ERR_RPC_UNATTESTED',
+        `The seed was not sent, because ${options.host}:${options.port} has not been verified.`,
+        { hint: 'Call `attest` first, connect with `roots`, or use `recoverCoordinator`.' },
+      );
+    };
+
   return {
     ...connection,
     certificate,
-    userApi,
+    userApi: {
+      ...userApi,
+      recover: withSeed(userApi.recover),
+      restoreHistory: withSeed(userApi.restoreHistory),
+    },
     attest: async (validator, limits = {}) => {
       const { nonce } = challenge;
       const types = [...(validator.accepts ?? [])];
       const { type, evidence, nonce: own } = await userApi.getEvidence({ nonce, types }, limits);
       const response = { type, bytes: evidence, nonce: own };
       const { signal = new AbortController().signal } = limits;
-      return challenge.appraise(response, validator, signal);
+      const proven = await challenge.appraise(response, validator, signal);
+      isVerified = true;
+      return proven;
     },
   };
 }

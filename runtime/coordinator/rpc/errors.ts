@@ -6,7 +6,7 @@ export const RPC_ERRORS = {
     hint: 'Call the method on an attested connection, as `MeshApiClient` does.',
     explain:
       "MeshAPI responses depend on the client's attested identity, so MeshAPI needs an attested " +
-      'connection. Plain TLS connections can only use UserAPI.',
+      'connection. Plain TLS connections can only use UserAPI, and send a seed only to a verified Coordinator.',
   },
   MESH_ERR_RPC_TOO_LARGE: {
     hint: "Send less data. The service's documentation lists the limits.",

@@ -21,6 +21,7 @@ import {
   setFirst,
   setManifestAs,
   userApiOf,
+  verifiedUserApiOf,
 } from '../../support/coordinator/real-coordinators.ts';
 import { eventually, until } from '../../support/until.ts';
 import { connect as connectTcp, type Socket } from 'node:net';
@@ -137,6 +138,10 @@ describe('startCoordinator', () => {
       roots: pemOf(answer.rootCaCert),
     });
     expect((await client.userApi.getManifests({})).manifests).toHaveLength(1);
+    // The roots have verified the server, so the call reaches it.
+    await expect(client.userApi.recover({})).rejects.toMatchObject({
+      code: expect.stringMatching(/^MESH_ERR_COORDINATOR_/),
+    });
   });
 
   it('keeps its state and its port when its front restarts', async () => {
@@ -325,7 +330,7 @@ describe('Recover, for owners', () => {
     await using one = await world();
     const { farm, coordinator, seed, salt } = one;
     const good = () => ({ seed: seed.reveal().slice(), salt: salt.reveal().slice() });
-    await using early = await userApiOf(coordinator, OWNERS.seedShare);
+    await using early = await verifiedUserApiOf(coordinator, one.nodeKeys);
     await expect(early.userApi.recover(good())).rejects.toEqual(
       coded('MESH_ERR_COORDINATOR_RECOVERY_NEEDLESS'),
     );
@@ -334,7 +339,7 @@ describe('Recover, for owners', () => {
     await until(() => again.tree.snapshotOf('coordinator/stateguard') !== undefined);
     await until(async () => (await again.view()).state === 'recovering');
     const attempt = async (request: object, identity = OWNERS.seedShare) => {
-      await using client = await userApiOf(again, identity);
+      await using client = await verifiedUserApiOf(again, one.nodeKeys, identity);
       return await client.userApi.recover({ ...good(), ...request });
     };
     const other = createSeedEngine(new Secret(new Uint8Array(64)), salt);

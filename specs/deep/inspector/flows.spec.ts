@@ -3,10 +3,9 @@ import { describe, expect, it } from 'vitest';
 import { listFlows, waitForFlow, type Flow } from '../../../runtime/index.ts';
 import {
   CoordinatorFarm,
-  OWNERS,
   meshApiOf,
   setFirst,
-  userApiOf,
+  verifiedUserApiOf,
 } from '../../support/coordinator/real-coordinators.ts';
 import {
   arrowsOf,
@@ -217,7 +216,7 @@ describe('Coordinator flows', () => {
     const { seed, salt } = await setFirst(first);
     await first.stop();
     const again = await farm.start({ name: 'one' });
-    await using owner = await userApiOf(again, OWNERS.seedShare);
+    await using owner = await verifiedUserApiOf(again, [again.nodeKey]);
     await owner.userApi.recover({ seed: seed.reveal(), salt: salt.reveal() });
     const [flow] = listFlows({ tree: again.tree });
     expect(flow.outcome).toBe('succeeded');

@@ -32,7 +32,7 @@ import {
   meshApiOf,
   setFirst,
   setManifestAs,
-  userApiOf,
+  verifiedUserApiOf,
 } from '../../support/coordinator/real-coordinators.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
@@ -118,7 +118,7 @@ describe('running Coordinators', () => {
     const again = await start('one');
     await until(async () => (await again.view()).state === 'recovering');
     const good = () => ({ seed: seed.reveal().slice(), salt: salt.reveal().slice(), force: true });
-    await using owner = await userApiOf(again, OWNERS.seedShare);
+    await using owner = await verifiedUserApiOf(again, nodeKeys);
     await fails(owner.userApi.recover({ ...good(), salt: new Uint8Array(31) }));
     await fails(owner.userApi.recover({ ...good(), seed: new Uint8Array(64).fill(3) }));
     await owner.userApi.recover(good());

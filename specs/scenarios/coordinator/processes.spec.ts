@@ -24,6 +24,7 @@ import {
   meshApiOf,
   setManifestAs,
   userApiOf,
+  verifiedUserApiOf,
 } from '../../support/coordinator/real-coordinators.ts';
 import { openShare } from '../../../runtime/coordinator/keyring.ts';
 import { repetitions } from '../../support/repetitions.ts';
@@ -206,7 +207,7 @@ async function serving(
 ): Promise<void> {
   if (await all.servesWithin(TIMEOUT_MS)) return;
   const [first] = all.members as [CoordinatorProcess];
-  await using client = await userApiOf(first, OWNERS.seedShare);
+  await using client = await verifiedUserApiOf(first, all.nodeKeys);
   const request = { seed: seed.reveal().slice(), salt: salt.reveal().slice(), force: true };
   await client.userApi.recover(request);
   tally.owners++;

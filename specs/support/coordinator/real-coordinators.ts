@@ -91,6 +91,18 @@ export const userApiOf = (
 ): Promise<UserApiClient> =>
   connectUserApi({ host, port, clock: systemClock, ...(identity && { identity }) });
 
+/** A plain connection on which the Coordinator has been attested, so that it may get a seed. */
+export async function verifiedUserApiOf(
+  address: Address,
+  nodeKeys: readonly string[],
+  identity = OWNERS.seedShare,
+): Promise<UserApiClient> {
+  const client = await userApiOf(address, identity);
+  const { referenceValues } = manifestFor(nodeKeys);
+  await client.attest(createValidator(referenceValues, { clock: systemClock }));
+  return client;
+}
+
 /** An attested one, as a workload on the node that the manifests name. */
 export const meshApiOf = (
   { host, port }: Address,

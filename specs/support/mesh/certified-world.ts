@@ -2,6 +2,7 @@
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { fileURLToPath } from 'node:url';
 import type { Digest } from '../../../machines/kernel/ids.ts';
+import { createValidator } from '../../../runtime/coordinator/attest/validator.ts';
 import { createTlsIdentity } from '../../../runtime/coordinator/attested-tls/tls-identity.ts';
 import { nodeKeyOf } from '../../../runtime/coordinator/client/coordinator-link.ts';
 import { manifestOf, manifestText } from '../../../runtime/coordinator/manifest-template.ts';
@@ -83,6 +84,8 @@ export async function certifiedWorld(options: { readonly leafLifetimeMs?: number
         clock: systemClock,
         identity: createTlsIdentity(Date.now(), seedOwner.privateKey),
       });
+      const trusted = { process: { nodeKeys: [coordinatorKey] }, hardware: 'optional' } as const;
+      await client.attest(createValidator(trusted, { clock: systemClock }));
       await client.userApi.recover({
         seed: Buffer.from(seed.reveal()),
         salt: Buffer.from(salt.reveal()),

@@ -209,7 +209,7 @@ describe('connectUserApi', () => {
     await expect(large).rejects.toEqual(coded('MESH_ERR_RPC_TOO_LARGE'));
     const response = client.userApi.getManifests({});
     await expect(response).rejects.toEqual(coded('MESH_ERR_RPC_TOO_LARGE'));
-    await expect(client.userApi.recover({})).resolves.toMatchObject({ generation: 9n });
+    await expect(client.userApi.setManifest({})).resolves.toHaveProperty('transitionHash');
   });
 
   it.each([
@@ -235,6 +235,28 @@ describe('connectUserApi', () => {
     session.destroy();
   });
 
+  it.each(['recover', 'restoreHistory'])(
+    'sends no seed with %s until the server is attested',
+    async (name) => {
+      const seeds = [];
+      await using rpc = await rpcWorld({
+        listen: { identity: createTlsIdentity(Date.now()) },
+        userApi: { [name]: async ({ seed }) => (seeds.push(...seed), {}) },
+      });
+      await using client = await userClient(rpc);
+      const send = (byte: number) => client.userApi[name]({ seed: Uint8Array.of(byte) });
+      await expect(send(1)).rejects.toEqual(coded('MESH_ERR_RPC_UNATTESTED'));
+
+      const distrusting = { ...validator, validate: () => Promise.reject(new Error('distrusted')) };
+      await expect(client.attest(distrusting)).rejects.toThrow('distrusted');
+      await expect(send(2)).rejects.toEqual(coded('MESH_ERR_RPC_UNATTESTED'));
+
+      await client.attest(validator);
+      await send(3);
+      expect(seeds).toEqual([3]);
+    },
+  );
+
   it('trusts only the given roots', async () => {
     await using rpc = await rpcWorld({ listen: { identity: clientIdentity } });
     await expect(userClient(rpc, { roots: otherRoot })).rejects.toEqual(
@@ -249,7 +271,7 @@ describe('connectUserApi', () => {
       listen: { onPlain: ({ socket }) => void http.emit('connection', socket) },
     });
     await using client = await userClient(rpc);
-    await expect(client.userApi.recover({})).rejects.toEqual(coded('MESH_ERR_RPC_PROTOCOL'));
+    await expect(client.userApi.getStatus({})).rejects.toEqual(coded('MESH_ERR_RPC_PROTOCOL'));
   });
 
   it('resets a call whose request never ends', async () => {
