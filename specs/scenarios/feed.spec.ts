@@ -111,6 +111,14 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await page.getByLabel('Send a message').press('Control+Enter');
     const dinner = page.locator('li', { hasText: 'dinner at eight' });
     await dinner.getByText('group family').waitFor();
+    for (const [message, label] of [
+      [sent, 'Reply to ann only'],
+      [dinner, 'Reply to the group family'],
+    ] as const) {
+      await message.getByRole('button', { name: 'Reply' }).click();
+      await page.getByLabel(label).waitFor();
+      await page.getByRole('button', { name: 'Cancel' }).click();
+    }
     await whom.selectOption('everyone');
     await page.getByLabel('Post to everyone').waitFor();
     expect(open.errors).toEqual([]);
@@ -122,7 +130,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await using open = await openPage(at.feed.invite(), browser);
     const { page } = open;
     await page.locator('li', { hasText: 'who is there?' }).getByText('Reply').click();
-    await page.getByLabel('Reply').fill('it is me');
+    await page.getByLabel('Reply to everyone, in public').fill('it is me');
     await page.getByRole('button', { name: 'Post' }).click();
     const reply = page.locator('li', { hasText: 'it is me' });
     await reply.getByText('in reply to who is there?').waitFor();

@@ -146,8 +146,19 @@ function Filter() {
 }
 
 function labelOf(): string {
-  if (replyTarget.value !== null) return 'Reply';
+  if (replyTarget.value !== null) return `Reply to ${readersOf(replyTarget.value)}`;
   return audience.value === '' ? 'Post to everyone' : 'Send a message';
+}
+
+/** Who can read a reply to this message. It must agree with the peer's `reply`. */
+function readersOf(target: FeedMessage): string {
+  // The message is sent again when its group's key arrives.
+  const message = shown.value.find(({ id }) => id === target.id) ?? target;
+  const { kind, group, isOwn, author, recipient, recipientName } = message;
+  if (kind === 'public') return 'everyone, in public';
+  if (group !== null) return `the group ${group}`;
+  if (!isOwn || recipient === author) return `${nameOf(message)} only`;
+  return `${recipientName ?? recipient?.slice(0, ID_SHOWN) ?? 'its recipient'} only`;
 }
 
 /** Shows the recipient selector, or the message being replied to. */
@@ -156,7 +167,7 @@ function Address() {
   if (reply !== null)
     return (
       <p class="soft">
-        to <bdi>{nameOf(reply)}</bdi>: <bdi>{(reply.text ?? '').slice(0, QUOTED_CHARS)}</bdi>{' '}
+        <bdi>{nameOf(reply)}</bdi> wrote: <bdi>{(reply.text ?? '').slice(0, QUOTED_CHARS)}</bdi>{' '}
         <button type="button" onClick={() => (replyTarget.value = null)}>
           Cancel
         </button>
