@@ -62,10 +62,10 @@ export const joinPeer = async (peer: RunningPeer, options: JoinPeerOptions): Pro
 
 /**
  * Fetches missed public messages from the contacts with the four-step handshake, and resolves to the last step of
- * the round. Check each contact's `outcome`: it is `done` after a successful sync, and `interval` if the rate
- * limit applied.
+ * the round. Check each contact's `outcome`: it is `done` after a successful sync, `interval` if the rate
+ * limit applied, and `timedOut` if the contact is offline, which takes 20 seconds without progress to decide.
  *
- * Rejects with MESH_ERR_PEER_UNKNOWN, and with MESH_ERR_PEER_SYNC after the timeout.
+ * Rejects with MESH_ERR_PEER_UNKNOWN, and with MESH_ERR_PEER_SYNC after the timeout or if no relay responds.
  *
  * @example
  * const { received, peers } = await syncPeer(bob, { peer: 'alice' });

@@ -57,6 +57,8 @@ class QuerySchedule {
 
   /** Milliseconds until the peer is due; 0 if it is due now. */
   dueInMs({ peerId, queriedAtMs }: Pick<PeerRecord, 'peerId' | 'queriedAtMs'>): number {
+    // A contact that was removed and added again may still have an entry here.
+    if (queriedAtMs === null) return 0;
     const nowMs = this.#clock.monotonicNow();
     let dueAtMs = this.#dueAtMs.get(peerId);
     if (dueAtMs === undefined) {

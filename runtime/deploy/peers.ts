@@ -22,6 +22,8 @@ import { deadlineOf, scriptCall } from './script-call.ts';
 
 const JOIN_TIMEOUT_MS = 30_000;
 const SYNC_TIMEOUT_MS = 600_000;
+/** Online peers respond within seconds. After this long without progress, the others count as offline. */
+const SYNC_IDLE_MS = 20_000;
 const POLL_MS = 100;
 
 export const connectPeer = (options: HomeOptions): Promise<RunningPeer> =>
@@ -165,16 +167,31 @@ export const syncPeer = (peer: PeerControl, options: SyncPeerOptions = {}): Prom
     const { timeoutMs = SYNC_TIMEOUT_MS } = options;
     const deadline = deadlineOf(timeoutMs, options.signal);
     const request = options.peer === undefined ? {} : { peer: options.peer };
+    const idle = new AbortController();
+    const timer = setTimeout(() => idle.abort(), SYNC_IDLE_MS);
+    const signal = AbortSignal.any([deadline, idle.signal]);
     let last: SyncStep | undefined;
     try {
-      for await (last of peer[options.now === true ? 'syncNow' : 'sync'](request, deadline))
+      for await (last of peer[options.now === true ? 'syncNow' : 'sync'](request, signal)) {
+        timer.refresh();
         options.onProgress?.(last);
+      }
     } catch (error) {
-      if (!deadline.aborted) throw error;
+      if (!signal.aborted) throw error;
+    } finally {
+      clearTimeout(timer);
     }
+
     if (last?.isEnded === true) return last;
     if (last?.refusal) throw refusedSync(last.refusal, { ...last });
-    throw peerError('MESH_ERR_PEER_SYNC', `The sync round did not end within ${timeoutMs} ms.`, {
+    if (!deadline.aborted && last?.relay === 'reachable') {
+      const peers = last.peers.map((one) => ({ ...one, outcome: one.outcome ?? 'timedOut' }));
+      return { ...last, peers };
+    }
+    const found = deadline.aborted
+      ? `The sync round did not end within ${timeoutMs} ms.`
+      : 'Cannot sync: the relay is not responding.';
+    throw peerError('MESH_ERR_PEER_SYNC', found, {
       details: { ...last },
     });
   });

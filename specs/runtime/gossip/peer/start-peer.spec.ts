@@ -2,8 +2,9 @@
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { existsSync, statSync } from 'node:fs';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { createFeed } from '../../../../runtime/dashboard/feed/feed.ts';
+import { syncPeer } from '../../../../runtime/deploy/peers.ts';
 import { startPeer, type PeerOptions } from '../../../../runtime/gossip/peer/start-peer.ts';
 import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
 import {
@@ -12,6 +13,7 @@ import {
   withPeerApi,
 } from '../../../../runtime/gossip/peer/control-socket.ts';
 import { until } from '../../../support/until.ts';
+import { samplePeer } from '../../../support/gossip/envelopes.ts';
 import { fastClock } from '../../../support/gossip/fast-clock.ts';
 import { bearer, sessionOf } from '../../../support/inspector/session.ts';
 import { relayWorld } from '../../../support/gossip/relay-world.ts';
@@ -44,6 +46,29 @@ async function lastOf<Value>(values: AsyncIterable<Value>): Promise<Value | unde
   for await (const value of values) last = value;
   return last;
 }
+
+describe('syncPeer', () => {
+  it('syncs with a contact that was removed and added again, and gives up on an offline one', async () => {
+    await using at = await peers();
+    const alice = { publicKey: (await at.alice.info()).publicKey, name: 'alice' };
+    await at.bob.addPeer(alice);
+    await syncPeer(at.bob);
+    await at.alice.post({ text: 'news' });
+    await at.bob.removePeer('alice');
+    await at.bob.addPeer(alice);
+    expect(await syncPeer(at.bob)).toMatchObject({ received: 1, peers: [{ outcome: 'done' }] });
+
+    await at.bob.addPeer({ publicKey: Buffer.from(samplePeer(9).publicKey).toString('hex') });
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    const onProgress = () => vi.isFakeTimers() && vi.advanceTimersByTime(20_000).useRealTimers();
+    const synced = syncPeer(at.bob, { onProgress });
+    const { isEnded, peers: all } = await synced;
+    expect([isEnded, all.map(({ outcome }) => outcome).toSorted()]).toEqual([
+      false,
+      ['interval', 'timedOut'],
+    ]);
+  });
+});
 
 describe('startPeer', () => {
   it('syncs immediately on each repeated syncNow call', async () => {
