@@ -6,7 +6,7 @@ import { freePort } from '../system/free-port.ts';
 /** Preferred port of the built-in relay. */
 const RELAY_PORT = 7070;
 
-/** Unless `announce` is set explicitly, announcements are posted only if a peer was invited. */
+/** Unless `announce` is set explicitly, announcements go only to invited peers. */
 const announceOptionsOf = ({ meshId, announce, sources }: Settings): MeshPeerOptions => ({
   meshId,
   announce: sources['announce'] === 'default' ? 'invited' : announce,

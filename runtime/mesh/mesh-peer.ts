@@ -29,9 +29,9 @@ export interface MeshPeerOptions {
   /** The ID of the gossip network that messages belong to. Default: `mesh`. */
   readonly meshId?: string;
   /**
-   * Announces deployments, crash loops, failed jobs and lost servers as public messages. They
-   * contain names, versions and error codes, but no program output. With `invited`, announcements
-   * stay in the local event log until a contact has been invited. Default: false.
+   * Announces deployments, crash loops, failed jobs and lost servers: with `true` as public messages,
+   * and with `invited` as direct messages to the invited contacts, or in the local event log if there
+   * are none. They contain names, versions and error codes, but no program output. Default: false.
    */
   readonly announce?: boolean | 'invited';
   /** Starts the peer and relay only once a contact has been invited. Default: false. */
@@ -74,15 +74,20 @@ export class MeshPeer {
   }
 
   /**
-   * Rejects with the errors of `startPeer` and `startRelay`, unless the peer runs only on demand.
+   * Rejects with the errors of `startPeer` and `startRelay`, unless the peer runs only on demand
+   * or its database is damaged. Such a peer stays down, so that the mesh still serves its apps.
    */
   async start(sinceMs: number, incidents: () => Promise<readonly TroubleView[]>): Promise<void> {
     const { tree, fabric, clock, ports } = this.#parts;
-    if (!this.#options.isOnDemand) await this.#open(await this.#storedRelay());
-    else if (existsSync(this.#paths.invited))
-      await this.#storedRelay()
-        .then((stored) => stored && this.#open(stored))
-        .catch((error: unknown) => ports.warn('starting the gossip peer', error));
+    const { isOnDemand } = this.#options;
+    try {
+      const stored =
+        isOnDemand && !existsSync(this.#paths.invited) ? undefined : await this.#storedRelay();
+      if (stored || !isOnDemand) await this.#open(stored);
+    } catch (error) {
+      if (!isOnDemand && codeOf(error) !== 'MESH_ERR_DATABASE_CORRUPT') throw error;
+      ports.warn('starting the gossip peer', error);
+    }
     try {
       if (this.#options.announce === true) writeFileSync(this.#paths.announcing, '');
       else rmSync(this.#paths.announcing, { force: true });
@@ -95,7 +100,10 @@ export class MeshPeer {
       clock,
       sinceMs,
       incidents,
-      api: { post: ({ text }) => this.#post(text) },
+      api: {
+        post: ({ text }) =>
+          this.#post(text).catch((error: unknown) => ports.warn('posting an announcement', error)),
+      },
       store: {
         markSeen: async (marks) =>
           this.peer?.store.markSeen(marks) ?? marks.map(({ messageId }) => messageId),
@@ -108,15 +116,16 @@ export class MeshPeer {
     await this.#announcer.started;
   }
 
-  async #post(text: string): Promise<{ readonly id: string }> {
+  async #post(text: string): Promise<void> {
     const { announce, meshId = 'mesh' } = this.#options;
-    const isPublic = announce === true || existsSync(this.#paths.invited);
     const { withPeerApi } = await import('../gossip/peer/control-socket.ts');
-    // A public message cannot be retracted, and would reach contacts that were added for other
-    // purposes.
-    return withPeerApi(this.#parts.paths.home, meshId, async (api) =>
-      isPublic ? api.post({ text }) : api.send({ text, to: (await api.info()).peerId }),
-    );
+    await withPeerApi(this.#parts.paths.home, meshId, async (api) => {
+      if (announce === true) return api.post({ text });
+      // A public message would reach the contacts of each contact, and cannot be retracted.
+      const guests = (await api.peers()).filter(({ isInvited }) => isInvited);
+      const readers = guests.length > 0 ? guests : [await api.info()];
+      return Promise.all(readers.map(({ peerId }) => api.send({ text, to: peerId })));
+    });
   }
 
   async #storedRelay(): Promise<SavedRelay | undefined> {

@@ -63,7 +63,7 @@ async function bobIsShown(at: ReturnType<typeof shell>): Promise<void> {
 }
 
 describe('announcements of a mesh', () => {
-  it('stay on the server until a contact is added, and reach that contact after a restart', async () => {
+  it('stay on the server until a contact is invited, and reach only that contact after a restart', async () => {
     await using at = shell();
     at.write(
       'shop/server.js',
@@ -97,6 +97,10 @@ describe('announcements of a mesh', () => {
       }, why);
     expect(await at.data('peer', 'ls', '--home', 'server')).toHaveLength(1);
 
+    // Eve becomes a contact without an invitation, and asks for the public messages.
+    const { publicKey } = await at.data('peer', 'id', '--home', 'eve');
+    await at.data('peer', 'add', publicKey, '--name', 'eve', '--home', 'server');
+
     first.child.kill('SIGTERM');
     await once(first.child, 'exit');
     const second = await up();
@@ -105,15 +109,25 @@ describe('announcements of a mesh', () => {
       await at.mesh('sync', '--home', 'alice');
       return (await news('alice')).length > 0;
     }, 'Alice hears of it');
-    expect(await news('alice')).toEqual(['public generation 2']);
-    expect(await news('server')).toEqual(['direct generation 1', 'public generation 2']);
+    await at.mesh('sync', '--home', 'eve');
+    expect([await news('alice'), await news('eve')]).toEqual([['direct generation 2'], []]);
+    expect(await news('server')).toEqual(['direct generation 1', 'direct generation 2']);
 
-    // A mesh that is set to announce lists nothing of the time before.
+    // A mesh that is set to announce hides its local event log.
     second.child.kill('SIGTERM');
     await once(second.child, 'exit');
-    await up('--announce');
+    const third = await up('--announce');
     const { stdout } = await at.mesh('msg', 'ls', '--home', 'server');
     expect(stdout.match(/generation \d/g)).toEqual(['generation 2']);
+
+    // With a damaged peer, the mesh still runs its apps, and says what is wrong.
+    third.child.kill('SIGTERM');
+    await once(third.child, 'exit');
+    at.write('server/peer/peer.sqlite', 'damaged'.repeat(100));
+    await up('--announce');
+    expect((await at.mesh('restart', 'shop', '--home', 'server')).exitCode).toBe(0);
+    const status = await at.mesh('peer', 'status', '--json', '--home', 'server');
+    expect(JSON.parse(status.stdout).error.code).toBe('MESH_ERR_DATABASE_CORRUPT');
   });
 });
 

@@ -55,6 +55,8 @@ class QuotaRelay {
     const results = mail.map(async ({ envelope, recipient }) => {
       const { header } = envelope;
       const refused = (code: string) => ({ type: 'refused', code, message: code, retryable: true });
+      if (nowMs > expiresAt(header) + MINUTE)
+        this.#world.violate(`a ${header.kind} message travels after its lifetime`);
       if (!isAlive(header, nowMs)) return refused('MESH_ERR_ENVELOPE_EXPIRED');
       if (this.#world.isStormy && this.#world.chance(0.2)) return refused('MESH_ERR_RELAY_RATE');
       const item = {
@@ -134,6 +136,7 @@ class OutageWorld implements OutageParts {
       if (this.#violations.length === 0 && !this.#isLossy) await this.#checkLastingState();
       if (this.#violations.length === 0 && !this.#isLossy) await this.#checkStarvation();
       if (this.#violations.length === 0) await this.#checkNothingVanished();
+      if (this.#violations.length === 0) await this.#checkLifetimes();
       if (this.#violations.length === 0) this.#checkReaders();
     } finally {
       for (const peer of this.#peers) await peer.close();
@@ -368,6 +371,24 @@ class OutageWorld implements OutageParts {
           const isKnown = isExpired === true || hasRead(other, request.text);
           this.#expect(isKnown, `${request.id} vanished on its way to ${other.name}`);
         }
+      }
+    }
+  }
+
+  /** All lifetimes are over. What a contact delivered stays readable, unless it chose a shorter lifetime. */
+  async #checkLifetimes(): Promise<void> {
+    for (const to of this.#members) {
+      const listed = await to.api.messages({ limit: 1000 });
+      for (const { from, request, isRejected, lostAfter } of this.#sent) {
+        const isRead = to.readOfContacts.some(({ text }) => text === request.text);
+        const what = `${to.name}'s copy of ${request.id}`;
+        if (from === to || isRejected || lostAfter !== undefined) continue;
+        const copy = listed.find(({ text }) => text === request.text);
+        // The time for which a message was held back is added to its lifetime.
+        const isOverdue = copy && Date.parse(copy.storedAt) + 7 * DAY < this.clock.now();
+        if (from === this.#stranger || request.ttlSeconds !== undefined)
+          this.#expect(!isOverdue, `${what} has outlived its lifetime`);
+        else if (isRead) this.#expect(copy !== undefined, `${what} was deleted`);
       }
     }
   }

@@ -246,6 +246,8 @@ export interface PeerRecord {
   readonly outcome: string | null;
   /** The number of sessions that ended as `misbehaved` since the contact was added. */
   readonly misbehaved: number;
+  /** The contact accepted an invitation from this peer. */
+  readonly isInvited?: true;
 }
 
 /** A session of this peer as requester. */

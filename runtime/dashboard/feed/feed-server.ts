@@ -231,7 +231,7 @@ async function sendMessages(
   socket.on('error', () => socket.terminate());
   const signal = AbortSignal.any([left.signal, ended]);
   try {
-    for await (const message of source.tail(after, signal)) {
+    for await (const message of source.tail({ after, isContact: false }, signal)) {
       const event: FeedEvent = { type: 'NewMessage', seq: message.row, message };
       socket.send(JSON.stringify(event));
       if (!(await isRead(socket))) break;

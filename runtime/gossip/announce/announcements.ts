@@ -1,7 +1,7 @@
 /**
- * Builds a mesh's public announcements: finished deployments, crash loops and recoveries from the
+ * Builds a mesh's announcements: finished deployments, crash loops and recoveries from the
  * fabric, and job and server incidents from the alerts. They contain only names, versions, numbers
- * and error codes, because an app's output may contain anything and a public message cannot be
+ * and error codes, because an app's output may contain anything and a message cannot be
  * retracted.
  */
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';

@@ -6,7 +6,7 @@ import type { PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
 import { TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { ChildSpec } from '../../../supervisor/index.ts';
-import type { PeerApi } from '../peer/peer-control.ts';
+import type { PostRequest } from '../peer/peer-control.ts';
 import {
   announcementsOf,
   announcementsOfIncident,
@@ -17,7 +17,7 @@ import {
 
 export interface AnnouncerParts {
   readonly fabric: Pick<Fabric, 'watchPlans' | 'watchApp'>;
-  readonly api: Pick<PeerApi, 'post'>;
+  readonly api: { post(request: PostRequest): Promise<unknown> };
   /** Records posted announcements across restarts. */
   readonly store: Pick<PeerStore, 'markSeen'>;
   readonly clock: Clock;

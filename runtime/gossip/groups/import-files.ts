@@ -1,5 +1,5 @@
 /**
- * The part of store version 6 that needs the peer's key: it moves the groups out of the `groups` directory.
+ * The part of store version 6 that needs the peer's key and files: it moves the groups out of the `groups` directory.
  *
  *     NAME.key        the group's keys in hex, newest first
  *     NAME.members    the other members' public keys; 0.1.0 has no such file
@@ -25,6 +25,9 @@ export async function importGroupFiles(parts: GroupParts): Promise<void> {
   const copy = `${paths.groups}.v5`;
 
   if ((await store.mark('imported')) === 0) {
+    // Earlier versions did not record whom they invited. After any invitation, all contacts got the announcements.
+    if (existsSync(paths.invited))
+      await store.addGuests((await store.peers()).map(({ peerId }) => peerId));
     const logs = hasFiles ? await logsWithFiles(parts) : await store.groupLogs();
     if (hasFiles) rmSync(copy, { recursive: true, force: true });
     await store.importGroups(logs.map((log) => ({ ...log, isWritten: undefined })));

@@ -59,14 +59,13 @@ export async function withPeerApi<Value>(
 export async function openPeerApi(
   home: string,
   meshId: string,
+  // A leftover WAL means that the last process was killed. After a clean exit, the integrity check is skipped.
+  { isChecked = existsSync(`${peerPaths(home).store}-wal`) } = {},
 ): Promise<{ readonly api: PeerApi; close(): Promise<void> }> {
   const { openPeerStore } = await import('../store/peer-store.sqlite.ts');
   const paths = ensurePeerFolder(home);
   await refuseOlderMesh(home);
   const own = await openOwnKeys(home, meshId);
-  // A leftover WAL means that the last process was killed. After a clean exit, the integrity check
-  // is skipped.
-  const isChecked = existsSync(`${paths.store}-wal`);
   const store = await openPeerStore({ path: paths.store, clock: systemClock, isChecked });
   const parts = { store, own, clock: systemClock, home, paths };
   const api = createPeerApi(parts);

@@ -16,7 +16,10 @@ export interface PostRequest {
    */
   readonly id?: string;
   readonly text: string;
-  /** Lifetime in seconds. Default: the maximum of seven days. */
+  /**
+   * How long the message may travel, in seconds. Default: the maximum of seven days. A contact deletes
+   * a direct or group message after that time only if it is shorter than the maximum.
+   */
   readonly ttlSeconds?: number;
   /** The ID, or an ID prefix, of the message being replied to. */
   readonly replyTo?: string;
@@ -155,10 +158,11 @@ export interface PeerApi {
 export interface PeerControl extends PeerApi {
   /**
    * Yields messages after row `after` as they arrive, oldest first, until the signal aborts or the
-   * peer stops. Rejects with MESH_ERR_GOSSIP_CURSOR if this peer never had that row.
+   * peer stops. Skips direct messages from strangers. Rejects with MESH_ERR_GOSSIP_CURSOR if this
+   * peer never had that row.
    */
   tail(after: number, signal?: AbortSignal): AsyncIterable<MessageView>;
-  /** With `isContact: true`, yields only the messages of current contacts. */
+  /** With `isContact: true`, yields only the messages of current contacts. With `false`, skips nothing. */
   tail(
     from: number | { readonly after: number; readonly isContact?: boolean },
     signal?: AbortSignal,

@@ -223,6 +223,7 @@ export function openWithAny(body: Uint8Array, groups: readonly GroupKeys[]): Ope
 export const peerRow = (record: PeerRecord, state: string, rule: PeerView['rule']): PeerView => ({
   peerId: record.peerId,
   name: record.name,
+  isInvited: record.isInvited === true,
   rule,
   state,
   outcome: record.outcome,
@@ -253,7 +254,10 @@ export async function* tailOf(
   from: Parameters<PeerControl['tail']>[0],
   signal?: AbortSignal,
 ): AsyncGenerator<MessageView> {
-  const { after, isContact = false } = typeof from === 'number' ? { after: from } : from;
+  const { after, isContact } = typeof from === 'number' ? { after: from } : from;
+  // Anyone who knows the peer's key can send it a direct message, and a program would act on it.
+  const isForeign = ({ kind, isOwn, isVerified }: MessageView): boolean =>
+    kind === 'direct' && !(isOwn && isVerified);
   if (!signal?.aborted && after > (await parts.store.lastRow()))
     throw gossipError('MESH_ERR_GOSSIP_CURSOR', `This peer's store has never had row ${after}.`);
   let arrival = Promise.withResolvers<void>();
@@ -270,7 +274,7 @@ export async function* tailOf(
       arrival = Promise.withResolvers();
       const items = await parts.store.feed(row, PAGE);
       for (const message of await rowsOf(parts, items))
-        if (message.isContact || !isContact) yield message;
+        if (message.isContact || !(isContact ?? isForeign(message))) yield message;
       row = items.at(-1)?.row ?? row;
       if (items.length === 0 && !isLeft()) await arrival.promise;
     }

@@ -88,7 +88,8 @@ const MESH_ID_DEFAULT = 'mesh';
  * sends the messages in its outbox. Resolves when its actors are up and its control socket is
  * listening, even if the relay is unreachable. Rejects with MESH_ERR_PEER_RELAY,
  * MESH_ERR_PEER_HOME, MESH_ERR_SUPERVISOR_START_FAILED, or an error from the key or the store
- * (MESH_ERR_DATABASE_LOCKED if the peer is already running).
+ * (MESH_ERR_DATABASE_LOCKED if the peer is already running, MESH_ERR_DATABASE_CORRUPT if its
+ * database is damaged).
  *
  * @example
  * const peer = await startPeer({ home: '.mesh', relay: 'http://127.0.0.1:7000' });
@@ -265,6 +266,7 @@ async function addGuest(
   );
   const name = isTaken ? `${guest.slice(0, 54)}-${sender.slice(0, 8)}` : guest;
   await api.addPeer({ publicKey: keys[sender] ?? '', name });
+  await store.addGuests([sender]);
   await api.send({
     to: sender,
     text: `You are now a contact, under the name ${name}.`,

@@ -3,7 +3,16 @@ import { canonicalEnvelope, expiresAt, type Envelope } from '../../../machines/g
 import { SENDER_MEMORY_MS } from '../../../machines/gossip/limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import type { SignedUpdate } from '../groups/wire.ts';
-import { counter, envelopeOf, hexIn, octets, prefixOf, setCounter, textIn } from './rows.ts';
+import {
+  counter,
+  envelopeOf,
+  hexIn,
+  octets,
+  prefixOf,
+  removeMessage,
+  setCounter,
+  textIn,
+} from './rows.ts';
 import type { OwnMessage } from './user-data.ts';
 
 /** Group messages that may wait, per author and in total. Further ones get no receipt either. */
@@ -161,9 +170,10 @@ function withhold(db: GroupDatabase, envelope: Envelope): void {
   const { message_id: id, sender_id: sender } = envelope.header;
   db.run(WITHHOLD, id, sender, expiresAt(envelope.header), canonicalEnvelope(envelope));
 
-  const removal = 'DELETE FROM messages WHERE prefix = ? AND id = ? RETURNING row';
-  for (const { row } of db.all(removal, prefixOf(id), octets(id))) {
-    db.run('DELETE FROM envelopes WHERE row = ?', Number(row));
-    db.run('UPDATE keys SET messages = messages - 1 WHERE peer_id = ?', octets(sender));
-  }
+  const stored = db.get(
+    'SELECT row FROM messages WHERE prefix = ? AND id = ?',
+    prefixOf(id),
+    octets(id),
+  );
+  if (stored) removeMessage(db, Number(stored['row']));
 }

@@ -1,8 +1,9 @@
-/** Removes expired rows. */
-import { SENDER_MEMORY_MS } from '../../../machines/gossip/limits.ts';
+/** Removes expired rows, and retains the messages that contacts delivered. */
+import { SENDER_MEMORY_MS, TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import { CLOCK_SKEW_MS } from '../../../machines/gossip/session-limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
-import { hexIn, numberIn, octets, prefixOf } from './rows.ts';
+import { hexIn, numberIn, octets, prefixOf, removeMessage, RETAINED } from './rows.ts';
+import { KINDS, ORIGIN } from './schema.ts';
 
 export const EXPIRED = {
   code: 'MESH_ERR_ENVELOPE_EXPIRED',
@@ -14,6 +15,22 @@ export const NOT_EXPIRED = `(state <> 2 OR code <> '${EXPIRED.code}')`;
 export const LAPSED = `expires_at <= ? AND ${NOT_EXPIRED} AND iif(text = '', 0, text ->> '$.header.kind' IN ('direct', 'group'))`;
 /** Forgets the numbering of strangers who have been silent for the last 100,000 direct messages. */
 const TRIM_STREAMS = `DELETE FROM streams WHERE rowid <= (SELECT max(rowid) FROM streams) - 100000 AND author NOT IN (SELECT peer_id FROM keys)`;
+
+/**
+ * Selects what a contact delivered to this peer, unless its author chose a shorter lifetime. A direct message
+ * without a place in its author's sequence either got no receipt, or carries a group's key.
+ */
+const IS_DELIVERED =
+  `(kind = ${KINDS.indexOf('group')} OR (kind = ${KINDS.indexOf('direct')} AND origin = ${ORIGIN.proven})) ` +
+  'AND coalesce((SELECT successor FROM successors WHERE peer_id = sender), sender) IN (SELECT peer_id FROM peers) ' +
+  `AND (SELECT text ->> '$.header.ttl_seconds' FROM envelopes WHERE row = messages.row) = ${TTL_SECONDS_MAX}`;
+const IS_RETAINED = `expires_at = ${RETAINED} AND kept = 0`;
+/** Starts with the author who has the most retained messages, so that one contact cannot displace the others. */
+const EVICTABLE =
+  `SELECT row FROM messages WHERE ${IS_RETAINED} AND sender = (SELECT sender FROM messages ` +
+  `WHERE ${IS_RETAINED} GROUP BY sender ORDER BY count(*) DESC LIMIT 1) ORDER BY row LIMIT +?`;
+/** The store counts as full at this share of its size limit, which leaves room for new messages. */
+const FULL_SHARE = 0.75;
 
 /** Tables whose expired rows need no further cleanup. */
 const OTHERS = [
@@ -28,12 +45,13 @@ const OTHERS = [
 ] as const;
 const BY_ID = ['ended', 'seen'] as const;
 
-/** Removes up to `limit` rows and returns the count. Call it inside a write. */
+/** Removes or retains up to `limit` rows and returns the count. Call it inside a write. */
 export function prune(db: GroupDatabase, nowMs: number, limit: number): number {
   retainUndelivered(db, nowMs);
   let removed = endMessages(db, nowMs, limit);
   for (const table of OTHERS) removed += remove(db, table, 'rowid', nowMs, limit - removed);
   for (const table of BY_ID) removed += remove(db, table, 'id', nowMs, limit - removed);
+  removed += evict(db, limit - removed);
   removed += removeKeys(db, nowMs, limit - removed);
   db.run(TRIM_STREAMS);
   db.shrink();
@@ -49,7 +67,7 @@ function retainUndelivered(db: GroupDatabase, nowMs: number): void {
     const values = [untilMs, prefixOf(id), octets(id)];
     db.run('UPDATE messages SET expires_at = ? WHERE prefix = ? AND id = ?', ...values);
     // The sender needs the recipient's key to read its own message.
-    db.run('UPDATE keys SET expires_at = ? WHERE peer_id = ?', untilMs, to);
+    db.run('UPDATE keys SET expires_at = max(expires_at, ?) WHERE peer_id = ?', untilMs, to);
   }
 }
 
@@ -59,24 +77,41 @@ function retainUndelivered(db: GroupDatabase, nowMs: number): void {
  */
 function endMessages(db: GroupDatabase, nowMs: number, limit: number): number {
   const expired = db.all(
-    'SELECT row, id, sender, expires_at FROM messages ' +
+    `SELECT row, id, sender, expires_at, ${IS_DELIVERED} AS delivered FROM messages ` +
       'WHERE expires_at <= ? AND kept = 0 ORDER BY expires_at LIMIT +?',
     nowMs,
     limit,
   );
   for (const found of expired) {
     const row = numberIn(found, 'row');
+    if (found['delivered'] === 1) {
+      db.run('UPDATE messages SET expires_at = ? WHERE row = ?', RETAINED, row);
+      // The author's key decrypts the message, also after a key change or the contact's removal.
+      const keepKey = 'UPDATE keys SET messages = messages - 1, expires_at = ? WHERE peer_id = ?';
+      db.run(keepKey, RETAINED, found['sender'] as Uint8Array);
+      continue;
+    }
     db.run(
       'INSERT INTO ended (id, expires_at) VALUES (?, ?) ON CONFLICT (id) DO NOTHING',
       found['id'] as Uint8Array,
       numberIn(found, 'expires_at') + 2 * CLOCK_SKEW_MS,
     );
-    db.run('DELETE FROM messages WHERE row = ?', row);
-    db.run('DELETE FROM envelopes WHERE row = ?', row);
-    const sender = found['sender'] as Uint8Array;
-    db.run('UPDATE keys SET messages = messages - 1 WHERE peer_id = ?', sender);
+    removeMessage(db, row);
   }
   return expired.length;
+}
+
+/** Removes the oldest retained messages while the store is full. */
+function evict(db: GroupDatabase, limit: number): number {
+  const pages = (name: string): number => Number(db.pragma(`${name}_count`));
+  const isFull = (): boolean => pages('page') - pages('freelist') > FULL_SHARE * pages('max_page');
+  let count = 0;
+  for (const found of isFull() ? db.all(EVICTABLE, limit) : []) {
+    removeMessage(db, numberIn(found, 'row'));
+    count++;
+    if (!isFull()) break;
+  }
+  return count;
 }
 
 const remove = (

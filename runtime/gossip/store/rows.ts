@@ -23,6 +23,20 @@ export const hasMessage = (db: GroupDatabase, id: string, bytes: Uint8Array): bo
 const HAS_MESSAGE =
   'SELECT 1 FROM messages WHERE prefix = ?1 AND id = ?2 UNION ALL SELECT 1 FROM held WHERE id = ?2';
 
+/** The `expires_at` of a message that has outlived its lifetime, and stays until the store is full. */
+export const RETAINED = 8_640_000_000_000_000;
+
+/** Call it inside a write. A retained message no longer counts against its author's quota. */
+export function removeMessage(db: GroupDatabase, row: number): void {
+  const removed = db.get('DELETE FROM messages WHERE row = ? RETURNING sender, expires_at', row);
+  db.run('DELETE FROM envelopes WHERE row = ?', row);
+  if (removed === undefined || removed['expires_at'] === RETAINED) return;
+  db.run(
+    'UPDATE keys SET messages = messages - 1 WHERE peer_id = ?',
+    removed['sender'] as Uint8Array,
+  );
+}
+
 /** Reads a blob column as hex. */
 export function hexIn(row: Row, column: string): string {
   const bytes = row[column];

@@ -30,7 +30,7 @@ export const RULES = ['muted', 'blocked'] as const;
  *   messages written with an unconfirmed clock.
  * - 5: direct and group messages keep their text in `outbox` until the receipt arrives
  *   (`arrived_at`). `rules.contact` is a blocked contact's name, or empty if it had none.
- * - 6: groups are stored only in `group_logs` and `group_updates`. Adds `outdated_peers`.
+ * - 6: groups are stored only in `group_logs` and `group_updates`. Adds `outdated_peers` and `guests`.
  */
 const VERSION_1 = `
   CREATE TABLE messages (
@@ -217,6 +217,7 @@ export const GAP_ADDITIONS = `
  * - `group_logs` has each `GroupLog` as JSON, and `group_updates` its signed updates in order.
  * - `group_withheld` has the group messages whose authors are not members.
  * - `outdated_peers` has the senders of the `group/1` texts that were ignored.
+ * - `guests` has the contacts that accepted an invitation. It outlasts a block, unlike a row of `peers`.
  */
 const VERSION_6 = `
   CREATE TABLE IF NOT EXISTS group_logs (id TEXT PRIMARY KEY, text TEXT NOT NULL) STRICT;
@@ -224,6 +225,7 @@ const VERSION_6 = `
   CREATE INDEX IF NOT EXISTS group_updates_log ON group_updates (log);
   CREATE TABLE IF NOT EXISTS group_withheld (id TEXT PRIMARY KEY, sender TEXT, expires_at INTEGER, text TEXT) STRICT;
   CREATE TABLE outdated_peers (peer_id BLOB UNIQUE, expires_at INTEGER NOT NULL) STRICT;
+  CREATE TABLE guests (peer_id BLOB PRIMARY KEY) STRICT, WITHOUT ROWID;
 `;
 
 /**

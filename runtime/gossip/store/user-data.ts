@@ -22,6 +22,7 @@ import {
   numberIn,
   octets,
   prefixOf,
+  RETAINED,
   setCounter,
   saveKey,
   textOrNull,
@@ -67,6 +68,8 @@ export interface UserDataStore {
   releaseGroupMessages(
     isExcluded: (envelope: Envelope, recipient: string) => boolean,
   ): Promise<void>;
+  /** Records that these contacts accepted an invitation. Idempotent. */
+  addGuests(peerIds: readonly string[]): Promise<void>;
   successors(): Promise<readonly Successor[]>;
   /** Replaces the key of the contact with `formerId`. */
   succeed(formerId: string, publicKey: string, nowMs: number): Promise<void>;
@@ -89,7 +92,10 @@ export interface UserDataStore {
    * Returns up to `limit` verified messages whose ID starts with `prefix` (at least six digits).
    */
   findMessages(prefix: string, limit: number): Promise<readonly FeedItem[]>;
-  /** Returns up to `limit` verified messages of one kind (null: both) after `row`, oldest first. */
+  /**
+   * Returns up to `limit` verified messages of one kind (null: both) after `row`, oldest first. Leaves
+   * out retained direct messages, because none of them concerns a group.
+   */
   sealedAfter(kind: SealedKind | null, row: number, limit: number): Promise<readonly FeedItem[]>;
   /** Counts messages from other authors after the `read` mark, up to `max`. */
   countUnread(ownIds: readonly string[], max: number): Promise<number>;
@@ -108,6 +114,10 @@ const UNNUMBERED = `SELECT text FROM outbox WHERE ${LAPSED} AND sequence IS NULL
 export const userDataOf = (
   db: GroupDatabase,
 ): Omit<UserDataStore, 'publish' | 'releaseGroupMessages'> => ({
+  addGuests: (peerIds) =>
+    db.write(() => {
+      for (const id of peerIds) db.run('INSERT OR IGNORE INTO guests VALUES (?)', octets(id));
+    }),
   successors: async () =>
     db.read(() =>
       db.all('SELECT * FROM successors ORDER BY row, peer_id').map((row) => ({
@@ -157,7 +167,8 @@ export const userDataOf = (
         .all(
           'SELECT messages.row AS row, text, stored_at FROM messages ' +
             'JOIN envelopes ON envelopes.row = messages.row ' +
-            'WHERE messages.row > ? AND coalesce(kind = ?, kind > 0) ORDER BY messages.row LIMIT +?',
+            'WHERE messages.row > ? AND coalesce(kind = ?, kind > 0) ' +
+            `AND NOT (kind = ${KINDS.indexOf('direct')} AND expires_at = ${RETAINED}) ORDER BY messages.row LIMIT +?`,
           row,
           kind && KINDS.indexOf(kind),
           limit,
@@ -217,7 +228,7 @@ export function setRule(db: GroupDatabase, peerId: string, rule: Rule | null): v
   );
 
   db.run(
-    `INSERT OR IGNORE INTO ended SELECT id, expires_at + ?2 FROM messages WHERE ${OF_PEER}`,
+    `INSERT OR IGNORE INTO ended SELECT id, expires_at + ?2 FROM messages WHERE ${OF_PEER} AND expires_at < ${RETAINED}`,
     id,
     2 * CLOCK_SKEW_MS,
   );
@@ -297,6 +308,7 @@ export function succeed(
     former,
   );
   db.run('DELETE FROM peers WHERE peer_id = ?', former);
+  db.run('UPDATE OR REPLACE guests SET peer_id = ? WHERE peer_id = ?', next, former);
   db.run(
     'INSERT OR IGNORE INTO rules SELECT ?, rule, contact FROM rules WHERE peer_id = ?',
     next,

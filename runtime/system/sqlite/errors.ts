@@ -10,10 +10,11 @@ export const DATABASE_ERRORS = {
       'read or written. Nothing was stored. Senders retry their messages.',
   },
   MESH_ERR_DATABASE_CORRUPT: {
-    hint: 'Inspect the renamed file if you need its data. Other peers will fill the new database.',
+    hint: 'Unless the file was renamed, restore it from a backup, or move it and its -wal file away to start with an empty database. Then restart the peer or the mesh.',
     explain:
-      'The database is damaged. At start-up it is renamed and replaced with a new one. Public messages ' +
-      'are fetched again from other peers. Data that existed only locally remains in the renamed file.',
+      'The database is damaged. A gossip peer leaves its file in place and does not start, because the file has ' +
+      'its contacts, groups, block list and unsent messages. A mesh still serves its apps. The database of a ' +
+      'relay or of the app traffic history is renamed at start-up, and replaced with a new one.',
   },
   MESH_ERR_DATABASE_LOCKED: {
     hint: 'Stop the other program, or use another state directory.',

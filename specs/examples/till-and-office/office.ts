@@ -44,7 +44,7 @@ const ledger = () => tree.snapshotOf('office/ledger')?.context ?? EMPTY;
 
 // Start with the last booked sale, because the process may have died before confirming it.
 const after = Math.max(0, ledger().row - 1);
-for await (const { id, row, authorName, text } of peer.tail({ after, isContact: true })) {
+for await (const { id, row, authorName, text } of peer.tail(after)) {
   if (authorName !== 'till' || !text?.startsWith('{"number":')) continue;
   const sale = JSON.parse(text) as Sale;
   await tree.sendDurably('office/ledger', { ...sale, type: 'sale', row });
@@ -55,6 +55,8 @@ for await (const { id, row, authorName, text } of peer.tail({ after, isContact: 
     throw new Error(
       `The ledger has lost sales before sale ${sale.number}. Restore a newer backup.`,
     );
-  await peer.send({ to: 'till', text: `booked ${sale.run} ${upTo}`, id: `booked-${upTo}-${id}` });
+  // The till reads all stored confirmations at each start, so they get a lifetime.
+  const confirmation = { text: `booked ${sale.run} ${upTo}`, ttlSeconds: 6 * 86_400 };
+  await peer.send({ ...confirmation, to: 'till', id: `booked-${upTo}-${id}` });
   console.log(`${count} sales, ${balance} cents`);
 }

@@ -83,7 +83,7 @@ async function readSales(): Promise<void> {
 
 async function readConfirmations(): Promise<void> {
   // A confirmation can be applied twice, so the till needs no saved position.
-  for await (const { authorName, text } of peer.tail({ after: 0, isContact: true })) {
+  for await (const { authorName, text } of peer.tail(0)) {
     const [, run, upTo] = /^booked (\S+) (\d+)$/.exec(text ?? '') ?? [];
     if (authorName === 'office' && run !== undefined)
       await tree.sendDurably('shop/till', { type: 'booked', run, upTo: Number(upTo) });

@@ -69,7 +69,7 @@ export const ls: Run = async ({ home, out, settings }) => {
   const since = (time: string | null): string => (time === null ? '-' : age(time, Date.now()));
   out.data(rows, (rows) =>
     table(
-      ['name', 'peer', 'state', 'last', 'asked', 'completed', 'misbehaved'],
+      ['name', 'peer', 'state', 'last', 'asked', 'completed', 'misbehaved', 'invited'],
       rows.map((row) => [
         row.name ?? '-',
         row.peerId.slice(0, ID_SHOWN),
@@ -78,6 +78,7 @@ export const ls: Run = async ({ home, out, settings }) => {
         since(row.queriedAt),
         since(row.completedAt),
         row.misbehaved,
+        row.isInvited ? 'yes' : 'no',
       ]),
     ),
   );

@@ -16,7 +16,7 @@ export const MESH_PEER_OPTIONS: readonly OptionSpec[] = [
   MESH_ID,
   {
     flags: '--announce',
-    summary: 'post announcements as public messages, even if no peer was invited',
+    summary: 'post announcements as public messages, instead of sending them to invited peers',
   },
 ];
 

@@ -50,6 +50,20 @@ function sql(home: string, statement: string) {
 }
 
 describe('importGroupFiles', () => {
+  it.each([true, false])(
+    'takes the contacts for invited if the peer had invited anyone: %s',
+    async (hasInvited) => {
+      using folder = unpack('0.6.0');
+      const home = folder.file('ann');
+      const invited = async () =>
+        new Set((await withPeerApi(home, MESH, (api) => api.peers())).map((one) => one.isInvited));
+      if (hasInvited) mkdirSync(peerPaths(home).invited);
+      expect(await invited()).toEqual(new Set([hasInvited]));
+      mkdirSync(peerPaths(home).invited, { recursive: true });
+      expect(await invited()).toEqual(new Set([hasInvited]));
+    },
+  );
+
   it.each(WRITERS)('keeps the keys, members, exclusion and invitation of %s', async (writer) => {
     using folder = unpack(writer);
     await using at = await storedWorld(folder, WRITTEN_MS + 3_600_000, ['ann', 'bob', 'cy', 'di']);

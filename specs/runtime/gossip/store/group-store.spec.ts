@@ -18,7 +18,7 @@ it('reads a group of 0.6.0, in which bob returned to a former key and cy was exc
   const db = new DatabaseSync(options.path);
   for (const table of ['logs', 'updates', 'withheld']) db.exec(`DROP TABLE group_${table}`);
   db.exec(readFileSync(new URL('groups-0.6.0.sql', import.meta.url), 'utf8'));
-  db.exec('DROP TABLE outdated_peers; PRAGMA user_version = 5');
+  db.exec('DROP TABLE outdated_peers; DROP TABLE guests; PRAGMA user_version = 5');
   db.close();
 
   const store = await openPeerStore(options);

@@ -1,7 +1,14 @@
-import { existsSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  readFileSync,
+  readdirSync,
+  renameSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, it } from 'vitest';
-import { codeOf, type CodedError } from '../../../../machines/kernel/coded-error.ts';
+import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import {
   OUTBOX_MAX,
   openPeerStore,
@@ -56,14 +63,23 @@ describe('openPeerStore', () => {
     expect(refused).toBe('MESH_ERR_DATABASE_SCHEMA_NEWER');
   });
 
-  it('quarantines a corrupt file and starts an empty store', async () => {
+  it.each<[string, (bytes: Buffer) => Buffer]>([
+    ['header', (bytes) => bytes.fill(0, 0, 512)],
+    ['pages', (bytes) => bytes.fill(0xff, 8192)],
+    ['length', (bytes) => bytes.subarray(0, 8192)],
+    ['whole content', () => Buffer.of()],
+  ])('rejects a file that has lost its %s, and leaves it until it is moved', async (_, damage) => {
     using folder = scratch();
     const path = folder.file('peer.sqlite');
-    writeFileSync(path, 'This is no database, and it is long enough to be looked at.'.repeat(99));
-    const reported: CodedError[] = [];
-    const store = await openPeerStore({ path, clock, onCorrupt: (error) => reported.push(error) });
-    expect(reported.map(({ code }) => code)).toEqual(['MESH_ERR_DATABASE_CORRUPT']);
-    expect(readdirSync(folder.path).some((name) => name.includes('corrupt'))).toBe(true);
+    await (await openPeerStore({ path, clock })).close();
+    const damaged = damage(readFileSync(path));
+    writeFileSync(path, damaged);
+    for (let start = 0; start < 2; start++)
+      expect(await codeFrom(openPeerStore({ path, clock }))).toBe('MESH_ERR_DATABASE_CORRUPT');
+    expect(readFileSync(path).equals(damaged)).toBe(true);
+
+    renameSync(path, folder.file('damaged'));
+    const store = await openPeerStore({ path, clock });
     expect(await store.nextSeq()).toBe(1);
     await store.close();
   });

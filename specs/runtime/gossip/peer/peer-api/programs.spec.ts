@@ -1,5 +1,5 @@
 /** What a program relies on. The simulation checks the same rules under kills and long outages. */
-import { cpSync, rmSync, truncateSync } from 'node:fs';
+import { cpSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, it } from 'vitest';
 import { sendReceipts } from '../../../../../actors/gossip/receipts.ts';
@@ -27,19 +27,18 @@ import { until } from '../../../../support/until.ts';
 import { VirtualClock } from '../../../../support/virtual-clock.ts';
 
 const DAY = 24 * 60 * 60_000;
+const OTHER_KEY = Buffer.from(samplePeer(9).publicKey).toString('hex');
 const coded = (code: string) => expect.objectContaining({ code });
 
 /** Ann and Bob are contacts without a relay: a spec carries each message itself. All fills are lost. */
-async function contacts() {
+async function contacts(bytesMax?: number) {
   const stack = new AsyncDisposableStack();
   const folder = stack.use(scratch());
   const clock = new VirtualClock(Date.UTC(2026, 5, 1));
-  const reports: Error[] = [];
   const open = async (name: string) => {
     const home = folder.file(name);
     const [own, paths] = [await openOwnKeys(home, 'mesh'), peerPaths(home)];
-    const onCorrupt = (error: Error) => reports.push(error);
-    const store = await openPeerStore({ path: paths.store, clock, onCorrupt, boot: () => null });
+    const store = await openPeerStore({ path: paths.store, clock, bytesMax, boot: () => null });
     stack.defer(() => store.close());
     const parts = { store, own, clock, home, paths };
     return { ...parts, ...createPeerApi(parts) };
@@ -72,7 +71,7 @@ async function contacts() {
     }
   };
   const dispose = () => stack.disposeAsync();
-  return { ann, bob, folder, reports, open, due, give, read, pass, [Symbol.asyncDispose]: dispose };
+  return { ann, bob, folder, open, due, give, read, pass, [Symbol.asyncDispose]: dispose };
 }
 
 describe('a request id', () => {
@@ -112,7 +111,10 @@ describe('direct messages', () => {
       ['b', 2, 0],
     ]);
     await at.pass(7 * DAY);
-    expect(await at.read()).toEqual([['d', 4, 1]]);
+    expect(await at.read()).toEqual([
+      ['\uFEFFa', 1, 0],
+      ['d', 4, 1],
+    ]);
   });
 
   it('do not overtake those that a store of 0.3.0 has queued', async () => {
@@ -153,12 +155,17 @@ describe('direct messages', () => {
     await at.ann.send({ to: 'bob', text: 'b' });
     const [change, b] = await at.due();
     await at.give(b);
-    expect(await at.read()).toEqual([]);
+    expect(await at.read()).toEqual([['a', 1, 0]]);
     await at.give(change);
     const expected = { text: 'b', sequence: 2, missed: 0, authorName: 'ann', isContact: true };
-    expect(await at.bob.messages({ kind: 'direct' })).toMatchObject([expected]);
+    expect(await at.bob.messages({ kind: 'direct' })).toMatchObject([
+      { text: 'a', isContact: true },
+      expected,
+    ]);
     await at.bob.removePeer('ann');
-    expect(await at.bob.messages({ kind: 'direct' })).toMatchObject([{ isContact: false }]);
+    expect(await at.bob.messages({ kind: 'direct', limit: 1 })).toMatchObject([
+      { isContact: false },
+    ]);
   });
 
   it('count as missed, and get no receipt, if they were stored by 0.4.0 and signed with a former key', async () => {
@@ -249,18 +256,103 @@ describe('a saved row cursor', () => {
     const ann = await at.open('ann');
     expect((await tailOf(ann, 3).next()).value).toMatchObject({ text: 'd' });
     await expect(tailOf(ann, 2 ** 52).next()).rejects.toEqual(coded('MESH_ERR_GOSSIP_CURSOR'));
-    expect(at.reports).toEqual([]);
   });
 });
 
-describe('openPeerStore', () => {
-  it.each([truncateSync, rmSync])('reports a store that was emptied or deleted', async (lose) => {
+describe('a delivered message', () => {
+  const texts = async (peer) => (await peer.messages()).map(({ text }) => text);
+
+  it.each([
+    ['stays', {}, () => {}, ['a']],
+    ['expires if its sender chose a lifetime', { ttlSeconds: 6 * 86_400 }, () => {}, []],
+    ['expires if its sender is a stranger', {}, ({ bob }) => bob.removePeer('ann'), []],
+    [
+      'stays readable after its sender has changed keys',
+      {},
+      ({ bob }) => bob.replacePeer({ who: 'ann', publicKey: OTHER_KEY }),
+      ['a'],
+    ],
+  ])('%s', async (_, options, change, expected) => {
     await using at = await contacts();
-    await at.ann.store.close();
-    lose(at.ann.paths.store);
-    await (await at.open('ann')).store.close();
-    await at.open('ann');
-    expect(at.reports).toEqual([coded('MESH_ERR_DATABASE_CORRUPT')]);
+    await at.ann.send({ to: 'bob', text: 'a', ...options });
+    await at.ann.post({ text: 'a post' });
+    for (const envelope of await at.due()) await at.give(envelope);
+    await change(at);
+    for (const days of [8, 100, 100]) await at.pass(days * DAY);
+    expect(await texts(at.bob)).toEqual(expected);
+  });
+
+  it('outlasts the removal of its contact, but not a block', async () => {
+    await using at = await contacts();
+    await at.ann.send({ to: 'bob', text: 'a' });
+    await at.give((await at.due())[0]);
+    await at.bob.send({ to: 'ann', text: 'never confirmed' });
+    await at.pass(8 * DAY);
+    await at.bob.send({ to: 'ann', text: 'never confirmed' });
+    await at.bob.removePeer('ann');
+    for (const days of [8, 100, 100]) await at.pass(days * DAY);
+    expect(await texts(at.bob)).toEqual(['a']);
+
+    await at.bob.setRule({ who: at.ann.own.peerId, rule: 'blocked' });
+    expect(await at.bob.store.counts()).toMatchObject({ messages: 0 });
+  });
+
+  it('makes room in a full store, oldest first, and uses none of the quota', async () => {
+    await using at = await contacts(1024 * 1024);
+    const count = 24;
+    for (let number = 1; number <= count; number++) {
+      const { id } = await at.ann.send({ to: 'bob', text: 'x'.repeat(40_000) });
+      await at.give((await at.due())[0]);
+      await at.ann.store.markArrived(at.bob.own.peerId, [id], at.ann.clock.now());
+      await at.pass(8 * DAY);
+    }
+    const numbers = (await at.bob.messages()).map(({ sequence }) => sequence);
+    expect(numbers.length).toBeGreaterThan(5);
+    expect(numbers).toEqual(numbers.map((_, index) => count - numbers.length + index + 1));
+
+    await at.bob.store.close();
+    using db = new DatabaseSync(at.bob.paths.store);
+    expect(db.prepare('SELECT messages FROM keys').all()).toEqual([{ messages: 0 }]);
+  });
+});
+
+describe('tailOf', () => {
+  it.each([
+    [0, ['post', 'own']],
+    [{ after: 0 }, ['post', 'own']],
+    [{ after: 0, isContact: false }, ['direct', 'post', 'own']],
+  ])("yields a stranger's direct message only on request: %j", async (from, expected) => {
+    await using at = await contacts();
+    await at.bob.removePeer('ann');
+    await at.ann.send({ to: 'bob', text: 'direct' });
+    await at.ann.post({ text: 'post' });
+    for (const envelope of await at.due()) await at.give(envelope);
+    await at.bob.send({ to: at.ann.own.peerId, text: 'own' });
+
+    const seen = [];
+    for await (const { text } of tailOf(at.bob, from)) {
+      seen.push(text);
+      if (text === 'own') break;
+    }
+    expect(seen).toEqual(expected);
+  });
+});
+
+describe('an invited contact', () => {
+  it('stays invited through a block and a key change, until it is removed', async () => {
+    await using at = await contacts();
+    const { bob } = at;
+    const invited = async () => (await bob.peers()).map(({ isInvited }) => isInvited);
+    expect(await invited()).toEqual([false]);
+    await bob.store.addGuests([at.ann.own.peerId]);
+    await bob.setRule({ who: 'ann', rule: 'blocked' });
+    expect(await invited()).toEqual([false]);
+    await bob.setRule({ who: 'ann', rule: null });
+    await bob.replacePeer({ who: 'ann', publicKey: OTHER_KEY });
+    expect(await invited()).toEqual([true]);
+    await bob.removePeer('ann');
+    await bob.addPeer({ publicKey: OTHER_KEY });
+    expect(await invited()).toEqual([false]);
   });
 });
 
