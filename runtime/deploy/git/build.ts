@@ -29,7 +29,7 @@ import {
   type NodeTool,
 } from '../../workload/start/packages.ts';
 import { packageIn, scriptOf, workspacesOf } from '../../workload/workspace.ts';
-import { note, warn, type ProgressOptions } from '../deploy-context.ts';
+import { note, type ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
 import { killGroup } from './repository.ts';
 
@@ -39,8 +39,18 @@ const BUILD_TIMEOUT_MS = 1_800_000;
 const OUTPUT_TIMEOUT_MS = 2_000;
 /** The shell's exit code for "command not found". */
 const NOT_FOUND = 127;
-/** Front-end frameworks write the values of these variables into the files that they build. */
-const BUILD_VARIABLE = /^(?:VITE|(?:NEXT_|NUXT_|EXPO_)?PUBLIC|(?:REACT|VUE|NG)_APP|GATSBY)_/;
+/** These would change which tools run, or make them leave out what a build needs. */
+const NOT_FOR_BUILDS = new Set(['NODE_ENV', 'NODE_OPTIONS', 'PATH']);
+/** The address of another app is filled in only when an instance starts. */
+const ADDRESS = /\{address:|\$\{?MESH_SERVICE_/;
+
+type Variables = Readonly<Record<string, string>>;
+
+interface Step {
+  readonly command: string;
+  /** Only a build gets the app's variables. An install runs the scripts of other people's packages. */
+  readonly isBuild?: boolean;
+}
 
 /** The directories in which a push is unpacked and built. */
 export interface BuildDirs {
@@ -117,7 +127,7 @@ const INSTALLS: Readonly<Record<NodeTool | 'unlocked', readonly [string, string,
  * Returns the install and build commands. Returns none if node_modules was pushed or there is
  * nothing to do.
  */
-function nodeCommands(folder: string): readonly string[] {
+function nodeCommands(folder: string): readonly Step[] {
   if (has(folder, 'node_modules')) return [];
   const packageJson = packageIn(folder);
   const hasPackages =
@@ -125,22 +135,23 @@ function nodeCommands(folder: string): readonly string[] {
     workspacesOf(folder).length > 0;
   const tool = lockedToolOf(folder);
   const [all, needed, prune] = INSTALLS[tool ?? 'unlocked'];
-  if (scriptOf(packageJson, 'build') === undefined) return hasPackages ? [needed] : [];
+  if (scriptOf(packageJson, 'build') === undefined) return hasPackages ? [{ command: needed }] : [];
   return [
-    ...(hasPackages ? [all] : []),
-    `${tool ?? 'npm'} run build`,
-    ...(hasPackages && prune !== undefined ? [prune] : []),
+    ...(hasPackages ? [{ command: all }] : []),
+    { command: `${tool ?? 'npm'} run build`, isBuild: true },
+    ...(hasPackages && prune !== undefined ? [{ command: prune }] : []),
   ];
 }
 
 /** Returns the install or build commands that `mesh run` would suggest for the folder. */
-function missingCommands(folder: string, app: string): readonly string[] {
+function missingCommands(folder: string, app: string): readonly Step[] {
   try {
     const { from } = findStart(folder, app);
-    return languagesOf(from).flatMap((language) => missingIn(folder, language)?.install ?? []);
+    const installs = languagesOf(from).flatMap((one) => missingIn(folder, one)?.install ?? []);
+    return installs.map((command) => ({ command }));
   } catch (error) {
-    const { install } = (error as { details?: { readonly install?: unknown } }).details ?? {};
-    if (typeof install === 'string') return [install];
+    const { install, isBuild } = (error as { details?: Record<string, unknown> }).details ?? {};
+    if (typeof install === 'string') return [{ command: install, isBuild: isBuild === true }];
     // Other problems are reported when the folder is packed.
     if (codeOf(error)?.startsWith('MESH_ERR_') !== true) throw error;
   }
@@ -148,32 +159,23 @@ function missingCommands(folder: string, app: string): readonly string[] {
 }
 
 /**
- * Builds the pushed files. `command` overrides the detected commands. `variables` are the names of
- * the app's variables and secrets. Rejects with MESH_ERR_CLI_INPUT if a command fails or is not
+ * Builds the pushed files. `command` overrides the detected commands. `variables` are the app's
+ * variables, without its secrets. Rejects with MESH_ERR_CLI_INPUT if a command fails or is not
  * installed.
  */
 export async function build(
   options: ProgressOptions,
   dirs: BuildDirs,
   command?: string,
-  variables: readonly string[] = [],
+  variables: Variables = {},
 ): Promise<void> {
   const { files, app, user } = dirs;
-  const found = command === undefined ? nodeCommands(files) : [command];
+  const found = command === undefined ? nodeCommands(files) : [{ command, isBuild: true }];
   // A program in another language may have a package.json for its scripts and styles.
   const others = command === undefined ? missingCommands(files, app) : [];
-  const isNodeCommand = (one: string): boolean => languagesOf(one).includes('node');
+  const isNodeCommand = (one: Step): boolean => languagesOf(one.command).includes('node');
   const commands = [...others.filter((one) => !isNodeCommand(one)), ...found];
   if (commands.length === 0) return;
-
-  const missed = variables.filter(
-    (name) => BUILD_VARIABLE.test(name) && !command?.includes(`${name}=`),
-  );
-  if (missed.length > 0)
-    warn(
-      options,
-      `The build does not get the app's variables, so it runs without ${missed.join(', ')}. Commit them in .env.production, or set them in the build command: mesh git create ${app} --build COMMAND`,
-    );
 
   if (user !== null) {
     const others = existsSync('/etc/passwd') ? readFileSync('/etc/passwd', 'utf8') : '';
@@ -182,7 +184,11 @@ export async function build(
     });
     await chownTree(user, [files, dirs.home, dirs.temp]);
   }
-  for (const one of commands) await runIn(options, dirs, one);
+  const forBuilds = Object.entries(variables).filter(
+    ([name, value]) => !NOT_FOR_BUILDS.has(name) && !ADDRESS.test(value),
+  );
+  for (const one of commands)
+    await runIn(options, dirs, one.command, one.isBuild ? Object.fromEntries(forBuilds) : {});
   if (user === null) return;
   if ((await findSandbox()).bwrap === null) return replaceWithCopy(dirs);
   // The build's processes have exited with their sandbox, but it may have opened its directory.
@@ -211,7 +217,12 @@ async function replaceWithCopy({ app, files, staging, user, hidden }: BuildDirs)
 const chownTree = (user: number, folders: readonly string[]) =>
   execute('chown', ['-hR', `${user}:${user}`, '--', ...folders]);
 
-async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string): Promise<void> {
+async function runIn(
+  options: ProgressOptions,
+  dirs: BuildDirs,
+  command: string,
+  variables: Variables,
+): Promise<void> {
   const { app, files, home, temp, passwd, user, hidden, hiddenFiles, readable } = dirs;
   const searchPath = [process.env['PATH'] ?? PATH_DEFAULT, dirname(process.execPath)].join(':');
   const line = await commandLineOf(
@@ -220,6 +231,7 @@ async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string)
       command: 'sh',
       args: ['-c', command],
       env: {
+        ...variables,
         PATH: searchPath,
         HOME: home,
         TMPDIR: temp,

@@ -149,8 +149,7 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
   // This fails before the build if the mesh is not running.
   const isNew = !(await isDeployed(home, app));
   const host = isNew ? await gitMaybe(repository, 'config', SETTINGS.host) : undefined;
-  const { env, secrets } = await connectControl(home).settings(app);
-  const variables = [...Object.keys(env), ...secrets];
+  const { env } = await connectControl(home).settings(app);
   const dirs = createBuildDirs(home, app);
   const clear = (): void => clearBuildDirs(dirs);
   process.once('exit', clear);
@@ -160,7 +159,7 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
     await unpack(repository, commit, dirs.files);
     removeEscapingLinks(options, dirs.files);
     assertNoLfsPointers(dirs.files);
-    await build(options, dirs, await gitMaybe(repository, 'config', SETTINGS.build), variables);
+    await build(options, dirs, await gitMaybe(repository, 'config', SETTINGS.build), env);
     removeEscapingLinks(options, dirs.files);
     // A repository created by the build could specify any file on this server as its ignore file.
     rmSync(join(dirs.files, '.git'), { recursive: true, force: true });

@@ -20,6 +20,8 @@ export interface FoundStart {
   readonly needed?: readonly string[];
   /** Warnings for the user, each a sentence or two. */
   readonly notes?: readonly string[];
+  /** See `unrunRelease`. */
+  readonly unrunRelease?: CodedError | undefined;
 }
 
 export type Runtime = NonNullable<SporeManifestSource['runtime']>;
@@ -79,19 +81,26 @@ export function readJson(path: string): object {
 export const inFolder = (folder: string, command: string): string =>
   `(cd ${shellWord(folder)} && ${command})`;
 
-/** `details.install` is the command that a `git push` deployment runs in the folder. */
+/**
+ * `details.install` is the command that a `git push` deployment runs in the folder. With `isBuild`,
+ * it builds the app instead of installing its dependencies.
+ */
 export const cannotStart = (
   folder: string,
   why: string,
-  { hint, install }: { readonly hint: string; readonly install?: string },
+  {
+    hint,
+    ...details
+  }: { readonly hint: string; readonly install?: string; readonly isBuild?: true },
 ): CodedError =>
   sporeError('MESH_ERR_SPORE_UNREADABLE', `Cannot start ${folder}: ${why}.`, {
     hint,
-    ...(install !== undefined && { details: { install } }),
+    ...(details.install !== undefined && { details }),
   });
 
 export const notBuilt = (folder: string, what: string, command: string): CodedError =>
   cannotStart(folder, `${what} is not built`, {
     hint: `Build it: ${inFolder(folder, command)}`,
     install: command,
+    isBuild: true,
   });

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { build, createBuildDirs, removeBuildDirs } from '../../../../runtime/deploy/git/build.ts';
 import { needs } from '../../../support/needs.ts';
-import { scratch } from '../../../support/scratch.ts';
+import { put, scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
 
 afterEach(() => vi.unstubAllEnvs());
@@ -40,14 +40,20 @@ describe('a build as root', needs('root'), () => {
   );
 });
 
-it('a build warns of the front-end variables that it does not get', async () => {
+it("a build gets the app's variables, and the install gets none", async () => {
   using dir = scratch();
   fs.chmodSync(dir.path, 0o711);
   vi.stubEnv('MESH_APPS_DIR', dir.file('apps'));
   fs.mkdirSync(dir.file('home'));
-  const events = [];
-  const variables = ['VITE_API', 'DATABASE_URL', 'VITE_SET', 'NEXT_PUBLIC_ID'];
   const place = createBuildDirs(dir.file('home'), 'site');
-  await build({ onProgress: (event) => events.push(event) }, place, 'VITE_SET=1 true', variables);
-  expect(JSON.stringify(events)).toContain(' VITE_API, NEXT_PUBLIC_ID. ');
+  const print = 'echo "$VITE_API,$NODE_ENV,$NODE_OPTIONS,$DB" >> seen';
+  const scripts = { preinstall: print, build: print };
+  put(place.files, {
+    'package.json': JSON.stringify({ scripts, dependencies: { a: 'file:a' } }),
+    'a/package.json': '{}',
+  });
+
+  const others = { NODE_ENV: 'production', NODE_OPTIONS: '-x', PATH: '/', DB: '{address:db}' };
+  await build({}, place, undefined, { VITE_API: '/api', ...others });
+  expect(fs.readFileSync(join(place.files, 'seen'), 'utf8')).toBe(',,,\n/api,,,\n');
 });
