@@ -80,20 +80,23 @@ public class App { public static void main(String[] a) throws Exception {
 
 const POSTGRES = `set -e
 PATH=$(echo /usr/lib/postgresql/*/bin):$PATH
-[ -s "$MESH_DATA_DIR/db/postgresql.conf" ] || initdb -U app --auth=trust "$MESH_DATA_DIR/db"
+[ -s "$MESH_DATA_DIR/db/postgresql.conf" ] ||
+  printenv PGPASSWORD | initdb -U app --auth=scram-sha-256 --pwfile=/dev/stdin "$MESH_DATA_DIR/db"
 echo VERSION
 exec postgres -D "$MESH_DATA_DIR/db" -h 127.0.0.1 -p "$PORT" -k ""`;
 
 /** Of each version, while a client stays connected, for which other signals than SIGINT would wait. */
 async function keepsRows(world: AppWorld, version: string): Promise<void> {
-  const psql = (sql: string) => {
-    const line = `psql -X -q -A -t -h 127.0.0.1 -p "\${MESH_SERVICE_POSTGRES#*:}" -U app postgres -c "$0"`;
+  const psql = (sql: string, before = '') => {
+    const line = `${before} psql -X -q -A -t -h 127.0.0.1 -p "\${MESH_SERVICE_POSTGRES#*:}" -U app postgres -c "$0"`;
     return world.run('exec', 'postgres', '--', 'sh', '-c', line, sql);
   };
   const { stdout, stderr } = await psql(`create table if not exists versions (name text unique);
     insert into versions values ('${version}') on conflict do nothing;
     select string_agg(name, ',' order by name) from versions`);
   expect(stdout.trim(), stderr).toBe(version === 'one' ? 'one' : 'one,two');
+  if (version === 'one')
+    expect((await psql('select 1', 'PGPASSWORD=wrong')).stderr).toContain('authentication failed');
   const { stdout: log } = await world.run('logs', 'postgres', '--lines', '1000');
   expect(log).not.toContain('smart shutdown');
 }
@@ -275,7 +278,19 @@ require('http').createServer((q, r) => r.end(words)).listen(process.env.PORT, '1
         stopSignal: 'SIGINT',
         runtime: { command: 'sh', args: ['start.sh'] },
         health: { command: ['pg_isready', '-h', '127.0.0.1', '-p', '{port}'] },
+        needs: ['PGPASSWORD'],
       }),
+    },
+    prepare: async (world) => {
+      world.put('postgres-secret', { value: 'a password' });
+      await world.run(
+        'secret',
+        'set',
+        'postgres',
+        'PGPASSWORD',
+        '--from-file',
+        world.file('postgres-secret/value'),
+      );
     },
     check: keepsRows,
   },
