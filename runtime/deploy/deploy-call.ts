@@ -7,6 +7,7 @@ import type { DeployContext, DeployTarget } from './deploy-context.ts';
 import { TIMEOUT_MS_DEFAULT, type WaitOptions } from './deployment.ts';
 import { deployError } from './errors.ts';
 import { asCoded, fileError } from '../library/commands/errors.ts';
+import { servingFilesIn } from './running-image.ts';
 import { assertTimeout } from './script-call.ts';
 
 /** Rejects with MESH_ERR_DEPLOY_CANCELLED if `work` is aborted while the mesh is still unchanged. */
@@ -19,7 +20,8 @@ export async function deployCall<Result>(
   const pool = mesh.pool ?? createWorkerPool();
   try {
     signal?.throwIfAborted();
-    return await work({ home: mesh.home, pool, onProgress, signal });
+    const servingFiles = (app: string) => servingFilesIn(mesh, mesh.home, app);
+    return await work({ home: mesh.home, pool, onProgress, signal, servingFiles });
   } catch (thrown) {
     const error = asCoded(fileError(thrown));
     const isCancelled = thrown === signal?.reason || error.code === 'MESH_ERR_POOL_CANCELLED';

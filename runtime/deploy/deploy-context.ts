@@ -75,6 +75,8 @@ export interface ProgressOptions {
 export interface DeployContext extends ProgressOptions {
   readonly home: string;
   readonly pool: WorkerPool;
+  /** Lists the files of an app's current package. Absent if no mesh is involved. */
+  readonly servingFiles?: (app: string) => Promise<readonly string[]>;
 }
 
 export const note = ({ onProgress }: ProgressOptions, message: string): void =>

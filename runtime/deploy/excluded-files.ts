@@ -30,6 +30,7 @@ export function formatExcluded(listing: Listing, only = ''): string {
   const reasons = {
     'by .gitignore': listing.byGitignore,
     'by .meshignore': listing.byMeshignore,
+    'as private': listing.privateFiles,
     'as empty': listing.emptyFolders,
     'by default': listing.byDefault,
   };

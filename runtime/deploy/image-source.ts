@@ -15,6 +15,7 @@ import {
 import { NO_VERSION, patched } from '../workload/folder-manifest.ts';
 import { architectureOf } from '../workload/image/support.ts';
 import { fileAt } from '../workload/spore/list-folder.ts';
+import { isPrivateFile, isStateFolder } from '../workload/spore/private-files.ts';
 import { packFolder, type FolderPackOptions, type PackedSpore } from '../workload/spore/pack.ts';
 import { tempName } from '../workload/spore/repo-temp.fs.ts';
 import { note, warn, type DeployContext, type ProgressOptions } from './deploy-context.ts';
@@ -79,13 +80,13 @@ function splitCommand(line: string | readonly string[]): string[] {
   );
 }
 
-/** Lists the files in a directory, or the path itself if it is a file. */
-const filesUnder = (path: string): string[] =>
-  statSync(path).isDirectory()
-    ? readdirSync(path)
-        .toSorted()
-        .flatMap((name) => filesUnder(join(path, name)))
-    : [path];
+/** Lists the files in a directory, or the path itself if it is a file, except the mesh's private files. */
+function filesUnder(path: string): string[] {
+  if (!statSync(path).isDirectory()) return isPrivateFile(path) ? [] : [path];
+  const entries = readdirSync(path, { withFileTypes: true });
+  const names = isStateFolder(path, entries) ? [] : entries.map(({ name }) => name);
+  return names.toSorted().flatMap((name) => filesUnder(join(path, name)));
+}
 
 function localFiles(path: string): string[] {
   try {
@@ -94,7 +95,10 @@ function localFiles(path: string): string[] {
   } catch (cause) {
     throw deployError('MESH_ERR_CLI_INPUT', `${path} cannot be read.`, { cause });
   }
-  throw deployError('MESH_ERR_CLI_INPUT', `${path} is empty, or contains a device or a pipe.`);
+  throw deployError(
+    'MESH_ERR_CLI_INPUT',
+    `${path} is empty, is a key or the state of a mesh, or contains a device or a pipe.`,
+  );
 }
 
 /** Hashes everything but the image itself that determines the package. */

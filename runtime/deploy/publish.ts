@@ -10,9 +10,10 @@ import { ensureHome, homePaths, type HomePaths } from '../system/home.ts';
 import { readSavedText } from '../system/saved-text.ts';
 import { withLikelyPrograms, withPrograms } from '../workload/find-programs.ts';
 import { mapProcesses, withProcesses } from '../workload/procfile-processes.ts';
+import { procfileIn, readProcfile } from '../workload/procfile.ts';
 import type { TrustEntry } from '../../machines/workload/spore-rules.ts';
 import { ensureKey } from '../workload/spore/keys.fs.ts';
-import { fileAt, scanFolder, type Listing } from '../workload/spore/list-folder.ts';
+import { fileAt, scanFolder } from '../workload/spore/list-folder.ts';
 import { packFolder, startThreads, type PackedSpore } from '../workload/spore/pack.ts';
 import { createRepo, storePacked } from '../workload/spore/repo.fs.ts';
 import { keyId, type KeyFile } from '../workload/spore/signing.ts';
@@ -26,13 +27,19 @@ import {
   unpackedName,
 } from '../workload/spore/unpacked.fs.ts';
 import { checkNativePackages } from '../workload/start/native-packages.ts';
-import { findStart, findStartOfFile, type FoundStart } from '../workload/start-command.ts';
+import {
+  findStart,
+  findStartOfFile,
+  unrunRelease,
+  type FoundStart,
+} from '../workload/start-command.ts';
 import { startedIn, workspaceRoot } from '../workload/workspace.ts';
 import { note, warn, type DeployContext, type ProgressOptions } from './deploy-context.ts';
 import { noteLimit } from './deployment.ts';
 import { deployError } from './errors.ts';
 import { packImage, type ImageOptions } from './image-source.ts';
-import { formatExcluded, formatPaths } from './excluded-files.ts';
+import { formatExcluded } from './excluded-files.ts';
+import { assertFetched, assertNothingDropped, assertNothingExposed } from './package-checks.ts';
 
 /** The name of the key that signs packages built by this mesh. */
 const KEY_NAME = 'this-mesh';
@@ -66,16 +73,18 @@ export interface SourceOptions {
   readonly createdAt?: string | undefined;
   /** See `ListOptions`. */
   readonly committed?: readonly string[] | undefined;
+  /** The files of the app's current package, if it runs on another computer. */
+  readonly servingFiles?: readonly string[] | undefined;
 }
 
 /**
- * Packs a folder or program together with its start command. Rejects with the errors of `findStart`
- * and `scanFolder`.
+ * Packs a folder or program together with its start command. Rejects with the errors of `findStart`,
+ * `scanFolder` and `package-checks.ts`.
  */
 export async function packSource(
   context: Omit<DeployContext, 'home'>,
   options: SourceOptions & {
-    readonly key: KeyFile | Promise<KeyFile>;
+    readonly key: KeyFile;
     readonly outPath: string | undefined;
     /** See `FolderPackOptions`. */
     readonly unpackTo?: string | undefined;
@@ -83,7 +92,7 @@ export async function packSource(
 ): Promise<PackedSpore> {
   if (options.image) {
     const { app, path: source, outPath = `${app}.spore`, unpackTo, createdAt } = options;
-    const packing = { app, source, createdAt, outPath, key: await options.key };
+    const packing = { app, source, createdAt, outPath, key: options.key };
     return packImage(
       context,
       { ...packing, ...(unpackTo !== undefined && { unpackTo }) },
@@ -117,8 +126,19 @@ export async function packSource(
   );
   const wanted = { only: detected.only, needed: named, onMany: () => startThreads(pool) };
   const listing = isFolder
-    ? scanFolder(folder, { ...wanted, committed: options.committed })
+    ? scanFolder(folder, { ...wanted, committed: options.committed, signer: options.key.id })
     : undefined;
+  if (listing) {
+    const listed = { folder, listing };
+    const isExcluded = (path: string) => listing.byMeshignore.includes(relative(folder, path));
+    if (detected.unrunRelease && !isExcluded(procfileIn(own) ?? '')) throw detected.unrunRelease;
+    assertFetched(listed);
+    assertNothingExposed(listed, detected.manifest, relative(folder, own));
+    await assertNothingDropped(
+      listed,
+      async () => options.servingFiles ?? context.servingFiles?.(options.app) ?? [],
+    );
+  }
   const files = listing?.files ?? [fileAt(folder, basename(fullPath))];
   const paths = files.map(({ path }) => path);
   checkNativePackages({ app: options.app, root: folder, own, paths, arch: options.arch });
@@ -130,7 +150,6 @@ export async function packSource(
   const leftOut = listing ? formatExcluded(listing, detected.only) : '';
   note(context, `Found ${started.from}; packing ${amount}.${leftOut}`);
   for (const message of started.notes ?? []) warn(context, message);
-  if (listing) warnOfUnfetched(context, folder, listing);
   if (options.mesh && manifest.nutrients?.processes !== undefined)
     noteLimit(context, options.mesh, 'processes');
 
@@ -140,8 +159,7 @@ export async function packSource(
   const onProgress = (doneBytes: number, totalBytes: number): void =>
     context.onProgress?.({ type: 'packing.progressed', path, doneBytes, totalBytes });
   try {
-    const { outPath = sporeNameOf(manifest), unpackTo } = options;
-    const key = await options.key;
+    const { key, outPath = sporeNameOf(manifest), unpackTo } = options;
     const unpack = unpackTo === undefined ? {} : { unpackTo };
     const packing = { folder, files, manifest, key, outPath, createdAt, onProgress, ...unpack };
     return await packFolder(pool, { ...packing, ...(signal && { signal }) });
@@ -166,21 +184,6 @@ function hasNodeOptions(file: string): boolean {
     // The file is not packed, so it may belong to another user and be unreadable.
     return false;
   }
-}
-
-function warnOfUnfetched(context: ProgressOptions, folder: string, listing: Listing): void {
-  const { lfsPointers, submodules } = listing;
-  const git = `git -C ${shellWord(folder)}`;
-  if (lfsPointers.length > 0)
-    warn(
-      context,
-      `These files are Git LFS pointers: ${formatPaths(lfsPointers)}. Fetch their content: ${git} lfs pull`,
-    );
-  if (submodules.length > 0)
-    warn(
-      context,
-      `These submodules have no files: ${formatPaths(submodules)}. Fetch them: ${git} submodule update --init --recursive`,
-    );
 }
 
 function withPath(found: FoundStart, PATH: string | undefined): FoundStart {
@@ -209,8 +212,13 @@ function startOf(fullPath: string, isFolder: boolean, options: SourceOptions): F
   const { app, process, manifest } = options;
   if (manifest !== undefined) return { from: `the manifest of ${manifest.name}`, manifest };
   const found = isFolder ? findStart(fullPath, app, process) : findStartOfFile(fullPath, app);
-  if (found !== undefined)
-    return isFolder && process === undefined ? withProcesses(fullPath, found) : found;
+  if (found !== undefined) {
+    // A process that runs as a separate app leaves the release command to the web app.
+    const isBesideWeb = process !== undefined && readProcfile(fullPath)?.processes.has('web');
+    if (!isFolder || isBesideWeb === true) return found;
+    const whole = process === undefined ? withProcesses(fullPath, found) : found;
+    return { ...whole, unrunRelease: unrunRelease(fullPath, [found.manifest.release]) };
+  }
   throw deployError('MESH_ERR_CLI_USAGE', `Cannot determine how to start ${basename(fullPath)}.`, {
     hint: 'Make it executable, or put it in a folder with a mesh.json (see `mesh init`).',
   });
@@ -228,10 +236,8 @@ export async function publishSource(
   const paths = ensureHome(context.home);
   const isSingleServer = !existsSync(paths.server);
   const findPrograms = isSingleServer ? withPrograms : withLikelyPrograms;
-  return withUnpacked(paths, isSingleServer && options.app, (unpackTo) => {
-    const key = ownKey(paths);
-    // The key is awaited later, and any error surfaces then. Files are listed in the meantime.
-    key.catch(() => undefined);
+  return withUnpacked(paths, isSingleServer && options.app, async (unpackTo) => {
+    const key = await ownKey(paths);
     return storePacked(paths.repo, (outPath) =>
       packSource(context, {
         ...options,

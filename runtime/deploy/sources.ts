@@ -8,7 +8,12 @@ import { typedPath } from '../system/saved-text.ts';
 import { patched, readManifest, versionOf } from '../workload/folder-manifest.ts';
 import { withProcesses } from '../workload/procfile-processes.ts';
 import { procfileIn, readProcfile, type Procfile } from '../workload/procfile.ts';
-import { findStart, findStartOfFile, type FoundStart } from '../workload/start-command.ts';
+import {
+  findStart,
+  findStartOfFile,
+  unrunRelease,
+  type FoundStart,
+} from '../workload/start-command.ts';
 import { runtimeOf, withPortVariables } from '../workload/start-line.ts';
 import {
   MANIFEST_FIELDS,
@@ -45,7 +50,8 @@ export async function publishProject(
   runningOf?: (app: string) => Promise<RunningImage | undefined>,
 ): Promise<Project> {
   const project = await withSecrets(written, file);
-  const sources = [...project].map(([app, entry]) => ({ entry, ...sourceOf(file, app, project) }));
+  const found = [...project].map(([app, entry]) => ({ entry, ...sourceOf(file, app, project) }));
+  const sources = found.map((one) => ({ ...one, start: withUnrunRelease(one, found, file) }));
   const published = new Map<string, ProjectApp>();
   for (const { entry, ...one } of sources) {
     const image = one.image && { ...one.image, running: await runningOf?.(one.app) };
@@ -65,6 +71,14 @@ export async function publishProject(
     } as ProjectApp);
   }
   return published;
+}
+
+/** Of the apps that share a folder, one must run the `release:` line of its Procfile. */
+function withUnrunRelease({ app, path, start }: Source, all: readonly Source[], file: string) {
+  if (start === undefined || !statSync(path).isDirectory()) return start;
+  const releases = all.filter((one) => one.path === path).map((one) => one.start?.manifest.release);
+  const setting = (json: string) => `set this for ${app} in ${file}:\n  release = ${json}`;
+  return { ...start, unrunRelease: unrunRelease(path, releases, setting) };
 }
 
 /** Adds the values of `secretsFrom`. The compose file may be gone once the secrets are set. */
@@ -185,10 +199,10 @@ function unusedLines(folder: string, app: string, sharing: [string, ProjectApp][
   if (path === undefined || sharing[0]?.[0] !== app) return [];
   if (apps.some(({ command, process }) => (command ?? process) === undefined)) return [];
   const chosen = apps.flatMap(({ process }) => process ?? []);
-  if (chosen.length === 0) return [`No line of ${path} runs, because ${app} has its own command.`];
-  const { processes, release } = readProcfile(folder) as Procfile;
+  if (chosen.length === 0)
+    return [`No process of ${path} runs, because ${app} has its own command.`];
+  const { processes } = readProcfile(folder) as Procfile;
   const unused = [...processes.keys()].filter((line) => !chosen.includes(line));
-  if (release !== undefined && !chosen.includes('web')) unused.push('release');
   return unused.length === 0 ? [] : [`No app runs these lines of ${path}: ${unused.join(', ')}.`];
 }
 

@@ -1,8 +1,9 @@
 /** Makes PHP's built-in server, whose defaults suit development, behave like a web server. */
+import { DENIES_ALL, GRANTS_ALL, SECTION } from './htaccess.ts';
 
 /** Asks for the router in a manifest's arguments. PHP itself ignores the setting. */
 export const PHP_ROUTER_SETTING = 'mesh.router=1';
-/** For a command that the user wrote, the router hides private files and changes nothing else. */
+/** For a command that the user wrote, the router protects private files and changes nothing else. */
 const HIDE_SETTING = 'mesh.router=hide';
 
 export const asksForPhpRouter = (args: readonly string[]): boolean =>
@@ -40,10 +41,28 @@ if (preg_match('~/\.(?!well-known/)|^/(mesh\.json|mesh\.toml|apps\.toml|Procfile
   http_response_code(404);
   exit("Not found\n");
 }
+
+// The functions keep their variables out of the app's global scope.
+// The nearest .htaccess that denies or grants all access decides. Apps also write such files while they run.
+(function () {
+  $asked = rawurldecode(explode('?', $_SERVER['REQUEST_URI'])[0]);
+  foreach ([$_SERVER['SCRIPT_NAME'], preg_match('~\.\.|\x00~', $asked) ? '' : $asked] as $path)
+    for ($names = array_filter(explode('/', $path), 'strlen'); ; array_pop($names)) {
+      $file = implode('/', [$_SERVER['DOCUMENT_ROOT'], ...array_values($names), '.htaccess']);
+      $text = @is_file($file) ? preg_replace('~^\xEF\xBB\xBF~', '', file_get_contents($file)) : '';
+      $rules = preg_replace('~${SECTION.source}~im', '', $text) ?? $text;
+      if (preg_match('~${GRANTS_ALL.source}~im', $rules)) break;
+      if (preg_match('~${DENIES_ALL.source}~im', $rules)) {
+        http_response_code(403);
+        exit("Forbidden\n");
+      }
+      if (!$names) break;
+    }
+})();
+
 if (get_cfg_var('mesh.router') === 'hide') return false;
 if (($_SERVER['HTTP_X_FORWARDED_PROTO'] ?? '') === 'https') $_SERVER['HTTPS'] = 'on';
 
-// The functions keep their variables out of the app's global scope.
 (function () {
   $host = $_SERVER['HTTP_X_FORWARDED_HOST'] ?? '';
   if (!preg_match('~^(.+?)(?::(\d+))?$~', $host, $parts)) return;

@@ -22,12 +22,12 @@ export function withProcesses(
   except: readonly string[] = [],
   isJob = false,
 ): FoundStart {
-  const lines = [...(readProcfile(folder)?.processes.keys() ?? [])];
-  const others = lines.filter((line) => line !== 'web' && !except.includes(line));
-  if (!lines.includes('web') || others.length === 0) return found;
   const { runtime, processes, schedule } = readManifest(folder) ?? {};
   // `findStart` has already reported that such an app does not use its Procfile.
   if (runtime?.command !== undefined) return found;
+  const lines = [...(readProcfile(folder)?.processes.keys() ?? [])];
+  const others = lines.filter((line) => line !== 'web' && !except.includes(line));
+  if (!lines.includes('web') || others.length === 0) return found;
   const skipping = (names: readonly string[], why: string): FoundStart => {
     const note = `These Procfile lines do not run, because ${why}: ${names.join(', ')}.`;
     return names.length === 0 ? found : { ...found, notes: [...(found.notes ?? []), note] };

@@ -4,6 +4,7 @@
  */
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
+import { plainText } from '../../machines/kernel/terminal-text.ts';
 import { sporeError } from '../../machines/workload/spore-errors.ts';
 import { readSavedText, trimmedLines } from '../system/saved-text.ts';
 
@@ -13,7 +14,7 @@ export interface Procfile {
   readonly processes: ReadonlyMap<string, string>;
   /** The command that runs once before each new version. */
   readonly release: string | undefined;
-  /** A message for each line that is malformed or has no effect. */
+  /** A message for each line that has no effect. */
   readonly notes: readonly string[];
 }
 
@@ -31,9 +32,7 @@ export const procfileIn = (folder: string): string | undefined =>
 
 /**
  * Returns undefined if the folder has no Procfile. Throws MESH_ERR_FILE_ENCODING,
- * MESH_ERR_SPORE_TOO_LARGE, or
- * MESH_ERR_SPORE_UNREADABLE if there is no `web:` line and a malformed line may have been meant as
- * one.
+ * MESH_ERR_SPORE_TOO_LARGE, or MESH_ERR_SPORE_UNREADABLE for a malformed line or a second `release:`.
  */
 export function readProcfile(folder: string): Procfile | undefined {
   const path = procfileIn(folder);
@@ -47,36 +46,37 @@ export function readProcfile(folder: string): Procfile | undefined {
       'Move long commands into scripts.',
     );
   const processes = new Map<string, string>();
-  const skipped: number[] = [];
   const notes: string[] = [];
   for (const [index, line] of trimmedLines(readSavedText(path)).entries()) {
+    if (line === '' || line.startsWith('#')) continue;
+    const unusable = (fault: string, hint: string): Error =>
+      sporeError('MESH_ERR_SPORE_UNREADABLE', `Reading ${path}: line ${index + 1} ${fault}.`, {
+        hint,
+      });
     const [, name, command] = /^([\w-]+)\s*:\s*(\S.*)$/.exec(line) ?? [];
-    if (name !== undefined && command !== undefined) {
-      const key = /^(?:web|release)$/i.test(name) ? name.toLowerCase() : name;
-      if (processes.has(key))
-        notes.push(`Line ${index + 1} of ${path} replaces an earlier "${key}:" line.`);
-      processes.set(key, command);
-    } else if (line !== '' && !line.startsWith('#')) skipped.push(index + 1);
+    if (name === undefined || command === undefined)
+      throw unusable(
+        'is not "NAME: COMMAND"',
+        `Fix that line, or comment it out:\n  # ${plainText(line)}`,
+      );
+
+    const key = /^(?:web|release)$/i.test(name) ? name.toLowerCase() : name;
+    const earlier = processes.get(key);
+    if (earlier !== undefined && key === 'release')
+      throw unusable(
+        'is a second "release:" line',
+        `Replace both with one line:\n  release: ${plainText(`${earlier} && ${command}`)}`,
+      );
+    if (earlier !== undefined)
+      notes.push(`Line ${index + 1} of ${path} replaces an earlier "${key}:" line.`);
+    processes.set(key, command);
   }
   if (processes.size > PROCESSES_MAX)
     throw tooLarge(
       `it has ${processes.size} process types, and the limit is ${PROCESSES_MAX}`,
       'Split it into several apps.',
     );
-  // Otherwise a worker would be deployed instead of the site.
-  if (skipped.length > 0 && !processes.has('web'))
-    throw sporeError(
-      'MESH_ERR_SPORE_UNREADABLE',
-      `Reading ${path}: it has no line "web: COMMAND", and line ${skipped[0]} is not "NAME: COMMAND".`,
-      { hint: 'Fix that line, or comment it out with #.' },
-    );
   const release = processes.get('release');
   processes.delete('release');
-  for (const line of skipped)
-    notes.push(`Line ${line} of ${path} is not "NAME: COMMAND", so it is skipped.`);
-  if (release !== undefined && !processes.has('web'))
-    notes.push(
-      `The "release:" line of ${path} does not run, because there is no "web:" line. Set "release" in mesh.json instead.`,
-    );
   return { path, processes, release, notes };
 }

@@ -71,7 +71,9 @@ export function findStart(folder: string, app: string, process?: string): FoundS
     const { runtime, notes } = withScript(folder, ownRuntime(folder, own.runtime, own.port));
     const procfile = procfileIn(folder);
     if (procfile !== undefined)
-      notes.push(`No line of ${procfile} runs, because ${FOLDER_MANIFEST} sets runtime.command.`);
+      notes.push(
+        `No process of ${procfile} runs, because ${FOLDER_MANIFEST} sets runtime.command.`,
+      );
     const more = listed({ notes, needed: archivesOf(folder, runtime) });
     return { from: FOLDER_MANIFEST, manifest: { ...manifest, runtime }, ...more };
   }
@@ -83,10 +85,6 @@ export function findStart(folder: string, app: string, process?: string): FoundS
   };
   const unrun =
     own === undefined && !from.startsWith('Procfile') ? migrationsOf(folder, runtime) : [];
-  if (own?.release !== undefined && rest.release !== undefined)
-    unrun.push(
-      `The Procfile's "release:" line does not run, because ${FOLDER_MANIFEST} sets release.`,
-    );
   const more = listed({
     notes: [...notes, ...unrun],
     needed: [...needed, ...archivesOf(folder, runtime)],
@@ -355,6 +353,24 @@ function checkCompiled(folder: string, line: string): void {
   );
 }
 
+/**
+ * Returns the error for a `release:` line in the folder's Procfile that none of these `releases` runs.
+ * `setting` formats the line that would run it.
+ */
+export function unrunRelease(
+  folder: string,
+  releases: readonly (readonly string[] | undefined)[],
+  setting = (json: string) => `set this in ${join(folder, FOLDER_MANIFEST)}:\n  "release": ${json}`,
+): CodedError | undefined {
+  const { path, release } = readProcfile(folder) ?? {};
+  if (release === undefined) return undefined;
+  const line = JSON.stringify(argumentsOf(folder, release));
+  if (releases.some((one) => JSON.stringify(one) === line)) return undefined;
+  return cannotStart(folder, `the "release:" line of ${path} would not run`, {
+    hint: `If the app does not need that line, delete it. To run it, ${setting(line)}`,
+  });
+}
+
 function argumentsOf(folder: string, commandLine: string): string[] {
   const { command = '', args = [] } = runtimeOf(folder, commandLine);
   return [command, ...args];
@@ -402,13 +418,6 @@ function fromPhp(folder: string): Found | undefined {
 /** Uses PHP's built-in server, which routes paths that are not files to `index.php`. */
 function byPhp(folder: string, root: string): Found {
   const notes = checkInstalled(folder, 'php');
-  const closed = matches(folder, `${root}/{,*/}.htaccess`).filter((path) =>
-    /^[ \t]*(?:deny from|require(?! all granted)) /im.test(textIn(folder, path)),
-  );
-  if (closed.length > 0)
-    notes.push(
-      `php -S ignores .htaccess, so anyone can fetch the files that these protect: ${closed.join(', ')}. Move those files out of the served folder, or start Apache from a Procfile.`,
-    );
   const served = root === '.' ? DIR : `${DIR}/${root}`;
   const settings = [...PHP_SESSIONS, ...phpUploadLimits(textIn(folder, `${root}/.user.ini`))];
   const args = ['-S', `127.0.0.1:${PORT}`, '-t', served, ...settings, '-d', PHP_ROUTER_SETTING];

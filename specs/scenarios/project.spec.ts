@@ -32,6 +32,7 @@ describe('mesh apply', needsSshd, () => {
     ];
     mkdirSync(join(server.laptop, 'app'));
     write('app/server.js', SERVER);
+    write('app/words.txt', '');
     write('apps.toml', app('shop'));
     const before = await stored();
     expect(await plan()).toMatchObject({ exitCode: 0, stdout: 'shop: new\n1 app would change.\n' });
@@ -42,6 +43,9 @@ describe('mesh apply', needsSshd, () => {
     expect((await plan()).stdout).toMatch(/^shop: unchanged/);
     write('app/server.js', `${SERVER}\n`);
     expect((await plan()).stdout).toMatch(/^shop: change files/);
+    write('app/.gitignore', 'words.txt');
+    write('app/.meshignore', '');
+    expect((await plan()).stderr).toContain('!words.txt');
     await server.type('keygen', 'other');
     await server.type('build', 'app', '--key', 'other.key', '-o', 'app.spore');
     write('apps.toml', '[apps.app]\nsource = "app.spore"');

@@ -20,6 +20,8 @@ export const helloSchema = z.object({
   imageArch: z.string().exactOptional(),
   /** See `retainedSettingsOf`. */
   kept: z.string().exactOptional(),
+  /** See `servingFilesIn`. Release 0.6.0 does not send it. */
+  files: z.array(z.string()).exactOptional(),
   /** The image that the app runs. */
   image: z
     .object({ package: z.string(), source: z.string(), digest: z.string(), inputs: z.string() })

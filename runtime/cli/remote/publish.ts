@@ -44,10 +44,11 @@ export const needsPacking = ({ source, image }: Source): boolean =>
 
 /** The packing options that depend on the server. */
 export const forServer = (
-  { arch, imageArch, limits }: RemoteFiles['hello'],
+  { arch, imageArch, limits, files }: RemoteFiles['hello'],
   image: Source['image'],
-): Pick<SourceOptions, 'arch' | 'image' | 'mesh'> => ({
+): Pick<SourceOptions, 'arch' | 'image' | 'mesh' | 'servingFiles'> => ({
   arch,
+  servingFiles: files,
   image: image && { ...image, arch: imageArch },
   ...(limits !== null && { mesh: { limits } }),
 });

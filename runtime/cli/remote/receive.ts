@@ -31,13 +31,23 @@ import { asCoded } from '../../library/commands/errors.ts';
 import { withDeployContext } from '../worker-pool.ts';
 import { publishReceived, trustFor } from '../../deploy/publish.ts';
 import { assertDiskSpace, pushTooLarge, sizeOnDisk } from '../../deploy/push-limits.ts';
-import { runningImage, runningManifest } from '../../deploy/running-image.ts';
+import { runningImage, runningManifest, servingFilesIn } from '../../deploy/running-image.ts';
 import { Channel } from './channel.ts';
 import { requestSchema, type ReceiveResponse, type PackageRequest } from './messages.ts';
 import { receiveFile, sendFile, type Offer } from './transfer.ts';
 
 /** How many earlier packages are searched for reusable pieces. */
 const KNOWN_MAX = 8;
+/** Half of what the channel allows for a message. */
+const LISTING_BYTES_MAX = 512 * 1024;
+
+/** Keeps the shortest paths, which also stand for their folders. */
+function withinMessage(paths: readonly string[]): string[] {
+  let bytes = 0;
+  return paths
+    .toSorted((a, b) => a.length - b.length)
+    .filter((path) => (bytes += Buffer.byteLength(JSON.stringify(path)) + 1) <= LISTING_BYTES_MAX);
+}
 
 export const run: Run = async (invocation) => {
   // For a non-root user, reading `home` reruns the command as root in a child process. That must
@@ -73,6 +83,7 @@ export const run: Run = async (invocation) => {
       kept: running ? retainedSettingsOf(await running) : undefined,
       imageArch: process.arch,
     };
+    const serving = limits && app && servingFilesIn(connectControl(home.value), home.value, app);
     await channel.send({
       version: VERSION,
       // Without this, a client of 0.6.0 refuses `mesh apply --plan`.
@@ -80,6 +91,7 @@ export const run: Run = async (invocation) => {
       limits,
       ...arch,
       ...imageInfo,
+      ...(serving && { files: withinMessage(await serving) }),
       ...files.lastPrograms(),
     });
     while (await files.handleRequest());

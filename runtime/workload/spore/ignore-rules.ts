@@ -17,6 +17,7 @@ interface Pattern {
   readonly isForFolders: boolean;
   /** True if the pattern contains a slash, so it matches the whole path instead of the name. */
   readonly isAnchored: boolean;
+  readonly hasWildcard: boolean;
   readonly matches: Matcher;
 }
 
@@ -42,6 +43,8 @@ export class IgnoreRules {
    * tested against only a few.
    */
   readonly #patterns = new Map<string, Pattern[]>();
+  /** For each anchored `!` pattern, its text up to the first wildcard. */
+  readonly #included: { readonly start: string; readonly hasWildcard: boolean }[] = [];
   readonly #base: string;
   readonly #ignoresCase: boolean;
 
@@ -84,7 +87,11 @@ export class IgnoreRules {
     this.#patterns.set(key, patterns);
     const matches = linearMatcher(source, this.#ignoresCase);
     const isForFolders = whole !== written;
-    patterns.push({ nth, isNegated, isForFolders, isAnchored, matches });
+    const [literal = ''] = /^(?:\\.|[^*?[\\])*/s.exec(glob) ?? [];
+    const hasWildcard = literal !== glob;
+    patterns.push({ nth, isNegated, isForFolders, isAnchored, hasWildcard, matches });
+    if (isNegated && isAnchored)
+      this.#included.push({ start: literal.replaceAll(/\\(.)/gs, '$1'), hasWildcard });
   }
 
   /**
@@ -92,6 +99,29 @@ export class IgnoreRules {
    * if none matches.
    */
   ignores(path: string, isFolder: boolean): boolean | undefined {
+    const last = this.#lastMatch(path, isFolder);
+    return last && !last.isNegated;
+  }
+
+  /**
+   * True if a `!` pattern asks for this path. A wildcard that only makes an exception to an earlier
+   * line does not, as in `*` followed by `!*.json`.
+   */
+  includes(path: string, isFolder: boolean): boolean {
+    const last = this.#lastMatch(path, isFolder);
+    if (last?.isNegated !== true) return false;
+    return !last.hasWildcard || !this.#lastMatch(path, isFolder, (one) => !one.isNegated);
+  }
+
+  /** True if a `!` pattern may match a path inside this folder. */
+  includesInside(folder: string): boolean {
+    const own = `${bytewise(folder.slice(this.#base.length))}/`;
+    return this.#included.some(
+      ({ start, hasWildcard }) => start.startsWith(own) || (hasWildcard && own.startsWith(start)),
+    );
+  }
+
+  #lastMatch(path: string, isFolder: boolean, counts = (_: Pattern) => true): Pattern | undefined {
     const own = bytewise(path.slice(this.#base.length));
     const name = own.slice(own.lastIndexOf('/') + 1);
     const lower = name.toLowerCase();
@@ -100,11 +130,14 @@ export class IgnoreRules {
       const found = this.#patterns
         .get(key)
         ?.findLast(
-          (one) => (isFolder || !one.isForFolders) && one.matches(one.isAnchored ? own : name),
+          (one) =>
+            counts(one) &&
+            (isFolder || !one.isForFolders) &&
+            one.matches(one.isAnchored ? own : name),
         );
       if (found !== undefined && found.nth > (last?.nth ?? -1)) last = found;
     }
-    return last && !last.isNegated;
+    return last;
   }
 }
 

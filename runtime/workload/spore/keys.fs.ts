@@ -47,6 +47,8 @@ const OPENSSH_MAGIC = Buffer.from('openssh-key-v1\0');
 const NONE = Buffer.from('none');
 /** An Ed25519 key in PEM has about 120 bytes, so larger files are rejected. */
 const FILE_BYTES_MAX = 4096;
+/** Follows each private key, so that packing recognizes it under any name. Parsers ignore it (RFC 7468, section 2). */
+export const PRIVATE_KEY_MARK = '\nThis is a private key of Mycelium Mesh.';
 
 /**
  * Creates `NAME.key` (mode 0600) and `NAME.pub` in `dir`. Rejects with MESH_ERR_KEY_EXISTS instead
@@ -244,7 +246,8 @@ export function readKeyText(path: string, isPrivate: boolean): string {
  * MESH_ERR_KEY_UNREADABLE.
  */
 export async function writeKeyText(path: string, text: string, mode: number): Promise<void> {
-  const isCreated = await createFileAtomic(path, text, { mode }).catch((error: unknown) => {
+  const marked = text.includes('PRIVATE KEY') ? `${text.trimEnd()}${PRIVATE_KEY_MARK}\n` : text;
+  const isCreated = await createFileAtomic(path, marked, { mode }).catch((error: unknown) => {
     throw keyError('MESH_ERR_KEY_UNREADABLE', `Writing ${path} failed.`, (error as Error).cause);
   });
   if (!isCreated) throw keyError('MESH_ERR_KEY_EXISTS', `Creating a key: ${path} already exists.`);

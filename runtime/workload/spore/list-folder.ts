@@ -14,6 +14,7 @@ import {
 import type { ListedFile } from './file-identity.ts';
 import { IgnoreRules, verdictOf } from './ignore-rules.ts';
 import { MODES, pathProblem, isInnerTarget } from './layout.ts';
+import { isPrivateFile, isStateFolder, looksPrivate } from './private-files.ts';
 
 /** Up to this size, compression and worker threads cost more than they save. */
 export const SMALL_FOLDER = { files: 100, bytes: 256 * 1024 };
@@ -35,6 +36,8 @@ const VENV_LINKS = /(?:^|\/)\.?venv\/(?:bin\/python[\d.]*|lib64)$/;
 
 // These folders are usually ignored by Git, but the app needs them.
 const PACKAGES = new Set(['node_modules', '.venv', 'venv', 'vendor']);
+export const isInPackages = (path: string): boolean =>
+  path.split('/').some((name) => PACKAGES.has(name));
 const BUILT =
   /(?:^|\/)(?:dist|build|out|\.next|\.nuxt|\.output|staticfiles|generated|public\/(?:assets|packs|vite))$/;
 /** Files that identify the output of Django's `collectstatic`, whatever the folder is called. */
@@ -58,6 +61,8 @@ export interface ListOptions {
   readonly needed?: readonly string[];
   /** If the folder was exported from a commit, its paths. No repository is consulted then. */
   readonly committed?: readonly string[] | undefined;
+  /** The ID of the key that signs the package. */
+  readonly signer?: string;
   /** Called once if there are enough files to need worker threads. */
   readonly onMany?: () => void;
 }
@@ -70,6 +75,10 @@ export interface Listing {
   readonly byMeshignore: readonly string[];
   /** Version control history, local secrets, caches and sockets. */
   readonly byDefault: readonly string[];
+  /** The keys and state that the mesh has written. */
+  readonly privateFiles: readonly string[];
+  /** The files that a `!` line of `.meshignore` asks for. */
+  readonly included: ReadonlySet<string>;
   /** Empty folders are excluded, because a spore contains only files. */
   readonly emptyFolders: readonly string[];
   /** Submodules and LFS files that Git has not fetched. */
@@ -79,9 +88,10 @@ export interface Listing {
 
 /**
  * How Git's ignore patterns apply in a folder: fully (`sources`), only to secrets (`built`), or not
- * at all (`packages`). In an `ignored` folder, only tracked or needed files are packed.
+ * at all (`packages`). In an `ignored` folder, only tracked or needed files are packed. A `skipped`
+ * folder is entered only for the `!` lines of `.meshignore`.
  */
-type Kind = 'sources' | 'built' | 'packages' | 'ignored';
+type Kind = 'sources' | 'built' | 'packages' | 'ignored' | 'skipped';
 
 interface IgnoreScope {
   readonly kind: Kind;
@@ -92,29 +102,47 @@ interface IgnoreScope {
 const PLAIN: IgnoreScope = { kind: 'sources', git: [], own: [] };
 
 /**
- * Lists the files under `folder`, excluding those matched by `.meshignore` (in `.gitignore` syntax)
- * or, without that file, those ignored by Git. Throws MESH_ERR_SPORE_UNREADABLE for a file that
+ * Lists the files under `folder`, except the mesh's private files and those that Git or `.meshignore`
+ * (in `.gitignore` syntax) excludes. Throws MESH_ERR_SPORE_UNREADABLE for a file that
  * cannot be packed, MESH_ERR_SPORE_TOO_LARGE for too many files, and MESH_ERR_FILE_ENCODING for an
  * unreadable ignore file.
  */
 export function scanFolder(folder: string, options: ListOptions = {}): Listing {
-  const { only = '', needed = [], committed, onMany } = options;
+  const { only = '', needed = [], committed, signer, onMany } = options;
   const checkout = committed ? checkoutOf(folder, committed) : checkoutAround(folder);
   const { prefix = '', ignoresCase = false } = checkout ?? {};
-  const obeysGit = !existsSync(join(folder, '.meshignore'));
   const files: ListedFile[] = [];
+  const included = new Set<string>();
   const found = {
     byGitignore: [],
     byMeshignore: [],
     byDefault: [],
+    privateFiles: [],
     emptyFolders: [],
     lfsPointers: [],
-  } as Record<Exclude<keyof Listing, 'files' | 'submodules'>, string[]>;
+  } as Record<Exclude<keyof Listing, 'files' | 'submodules' | 'included'>, string[]>;
   const isWanted = (path: string): boolean => only === '' || `${path}/`.startsWith(`${only}/`);
 
-  /** Returns undefined if the path is excluded. */
-  function kindOf(path: string, isFolder: boolean, { kind, git }: IgnoreScope): Kind | undefined {
+  /** Returns undefined if Git excludes the path, and `.meshignore` does not bring it back. */
+  function kindOf(path: string, isFolder: boolean, scope: IgnoreScope): Kind | undefined {
+    const kind = kindByGit(path, isFolder, scope);
+    if (!scope.own.some((rules) => rules.includes(prefix + path, isFolder))) {
+      const isEntered = isFolder && scope.own.some((rules) => rules.includesInside(prefix + path));
+      return kind ?? (isEntered ? 'skipped' : undefined);
+    }
+
+    if (!isFolder) included.add(path);
+    const ignoresContent = isFolder && verdictOf(scope.git, `${prefix}${path}/${ANY}`, false);
+    return kind === 'packages' || (kind === 'sources' && ignoresContent !== true) ? kind : 'built';
+  }
+
+  function kindByGit(
+    path: string,
+    isFolder: boolean,
+    { kind, git }: IgnoreScope,
+  ): Kind | undefined {
     if (kind === 'packages') return kind;
+    if (kind === 'skipped') return undefined;
     const name = basename(path);
     const isInTarget = kind === 'ignored' && path.split('/').includes(TARGET_FOLDER);
     if (PACKAGES.has(name) && !isInTarget) return 'packages';
@@ -133,15 +161,21 @@ export function scanFolder(folder: string, options: ListOptions = {}): Listing {
     return !isWanted(path) || checkout?.tracked().has(path) === true ? 'ignored' : undefined;
   }
 
-  function walk(below: string, around: IgnoreScope): void {
+  /** Returns false for a folder that holds a mesh's state. */
+  function walk(below: string, around: IgnoreScope): boolean {
     const entries = readdirSync(join(folder, below), { withFileTypes: true });
+    if (isWanted(below) && isStateFolder(join(folder, below), entries)) {
+      if (below === (only && `${only}/`)) throw stateFolder(join(folder, below));
+      return false;
+    }
+
     const withRules = (all: readonly IgnoreRules[], name: string, isCaseless: boolean) =>
       around.kind !== 'packages' && entries.some((one) => one.name === name && !one.isDirectory())
         ? [...all, ...rulesIn(join(folder, below, name), prefix + below, isCaseless)]
         : all;
     const scope = {
       kind: around.kind,
-      git: obeysGit ? withRules(around.git, '.gitignore', ignoresCase) : [],
+      git: withRules(around.git, '.gitignore', ignoresCase),
       own: withRules(around.own, '.meshignore', false),
     };
     for (const entry of entries) {
@@ -162,17 +196,28 @@ export function scanFolder(folder: string, options: ListOptions = {}): Listing {
       else if (isFolder || !isWanted(path) || path === only) enter(path, { ...scope, kind });
       else take(path, kind);
     }
+    return true;
   }
 
   function enter(path: string, scope: IgnoreScope): void {
     const [count, empty] = [files.length, found.emptyFolders.length];
-    walk(`${path}/`, path === only ? { ...scope, kind: 'built' } : scope);
-    if (files.length === count && scope.kind !== 'ignored')
+    if (!walk(`${path}/`, path === only ? { ...scope, kind: 'built' } : scope))
+      found.privateFiles.push(`${path}/`);
+    else if (files.length === count && scope.kind !== 'ignored' && scope.kind !== 'skipped')
       found.emptyFolders.splice(empty, Infinity, `${path}/`);
   }
 
   function take(path: string, kind: Kind): void {
     const file = fileAt(folder, path);
+    // Installed packages have too many files to read them all twice.
+    const isRead = file.mode !== MODES.link && (kind !== 'packages' || path.endsWith('.key'));
+    const fullPath = `${folder}/${path}`;
+    if (
+      isRead &&
+      (isPrivateFile(fullPath, signer) || (!included.has(path) && looksPrivate(fullPath)))
+    )
+      return void found.privateFiles.push(path);
+
     if (files.push(file) === SMALL_FOLDER.files + 1) onMany?.();
     if (files.length > FILES_MAX)
       throw overLimit(folder, `more than ${FILES_MAX.toLocaleString('en')} files`, files, () => 1);
@@ -180,12 +225,12 @@ export function scanFolder(folder: string, options: ListOptions = {}): Listing {
       found.lfsPointers.push(path);
   }
 
-  walk('', obeysGit && checkout ? ignoreScopeOf(checkout) : PLAIN);
+  walk('', checkout ? ignoreScopeOf(checkout) : PLAIN);
   const submodules = emptySubmodules(folder, checkout).filter((path) =>
     found.emptyFolders.some((empty) => `${path}/`.startsWith(empty)),
   );
   const emptyFolders = found.emptyFolders.filter((path) => !submodules.includes(path.slice(0, -1)));
-  return { ...found, files: inByteOrder(files), emptyFolders, submodules };
+  return { ...found, files: inByteOrder(files), emptyFolders, submodules, included };
 }
 
 /** Returns only the files found by `scanFolder`. */
@@ -233,6 +278,15 @@ function inByteOrder(files: readonly ListedFile[]): ListedFile[] {
 
 const exists = (fullPath: string): boolean =>
   lstatSync(fullPath, { throwIfNoEntry: false }) !== undefined;
+
+const stateFolder = (path: string): CodedError =>
+  sporeError(
+    'MESH_ERR_SPORE_UNREADABLE',
+    `Packing ${path}: it holds the keys and state of a mesh.`,
+    {
+      hint: 'Move the files of the app into a folder of their own, and deploy that folder.',
+    },
+  );
 
 const notUtf8 = (fullPath: string): CodedError =>
   sporeError(

@@ -20,7 +20,7 @@ import {
   type Found,
 } from './found.ts';
 import { checkInstalled, checkTools, nodeBuildOf, nodeToolOf } from './packages.ts';
-import { builtSite } from './site.ts';
+import { builtSite, siteBuildOf } from './site.ts';
 
 /** Matches development servers, which compile sources as they serve them. */
 const DEVELOPMENT = new RegExp(
@@ -167,20 +167,29 @@ function mainOf(folder: string, packageJson: Package): string | undefined {
   return isLibrary(folder, main) || packageJson.exports !== undefined ? bin : main;
 }
 
-/** Runs the build output instead of the development server that `line` starts. */
+/**
+ * Runs the build output instead of the development server that `line` starts. Throws
+ * MESH_ERR_SPORE_UNREADABLE if there is none.
+ */
 function insteadOfDevServer(folder: string, line: string): Found | undefined {
   // In these projects, the development server only serves assets for another program.
   if (has(folder, 'manage.py', 'app.py', 'artisan', 'index.php')) return undefined;
-  const message = `The start script runs a development server (${line})`;
   const built = builtServer(folder) ?? builtSite(folder);
   if (built !== undefined)
-    return { ...built, notes: [`${message}, so the build output is run instead.`] };
-  const found = byLine(folder, line);
-  const { NODE_ENV: _production, ...env } = found.runtime.env ?? {};
-  const notes = [
-    `${message}. To run a production build instead: ${inFolder(folder, nodeBuildOf(folder))}`,
-  ];
-  return { ...found, runtime: { ...found.runtime, env }, notes };
+    return {
+      ...built,
+      notes: [
+        `The start script runs a development server (${line}), so the build output is run instead.`,
+      ],
+    };
+  checkInstalled(folder, 'node');
+  checkTools(folder, line, true);
+  const build = siteBuildOf(folder) ?? nodeBuildOf(folder);
+  throw cannotStart(folder, `its start script runs a development server (${line})`, {
+    hint: `Build the app: ${inFolder(folder, build)}. To run the development server anyway, add to ${join(folder, 'Procfile')}:\n  web: NODE_ENV=development ${line}`,
+    install: build,
+    isBuild: true,
+  });
 }
 
 /** Captures the file or folder that a single-command line starts. */

@@ -34,15 +34,13 @@ describe('a Procfile line that will not run', () => {
   const BOTH = 'web: true\nmails: true';
   it.each([
     ['"web:"', 'web: true\nWEB: false', {}, ''],
-    ['"release:"', 'mails: true\nrelease: true', {}, ''],
-    ['"release:"', 'web: true\nrelease: true', { release: ['false'] }, ''],
     ['a_b', 'web: true\na_b: true\na-b: false', {}, ''],
     ['runtime.command', BOTH, { runtime: { command: 'true' } }, ''],
     ['mails', BOTH, { processes: {} }, ''],
     ['mails', BOTH, { schedule: '0 0 * * *' }, ''],
     ['mails', BOTH, {}, 'schedule = "0 0 * * *"'],
     ['own command', BOTH, {}, 'command = "true"'],
-    ['web, release', `${BOTH}\nrelease: true`, {}, 'process = "mails"'],
+    ['web', BOTH, {}, 'process = "mails"'],
     [undefined, `${BOTH}\nrelease: true`, {}, '[apps.b]\nsource = "."\ncommand = "true"'],
   ])(
     'is reported with a note that mentions %s: %j, %j, %j',

@@ -12,6 +12,14 @@ const SITE = {
   'admin/index.php': '<?php echo ini_get("upload_max_filesize"), " ", ini_get("post_max_size");',
   '.user.ini': 'upload_max_filesize = "64M" ; photos\r\npost_max_size=65M\r\n;post_max_size=1M',
   'film.mp4': '0123456789',
+  '.htaccess': '<Files .env>\nRequire all denied\n</Files>',
+  'data/.htaccess': '\uFEFF<IfModule a>\r\n  deny from ALL\r\n</IfModule>',
+  'data/old/users.txt': 'ann',
+  'data/run.php': '',
+  'data/film.mp4': '0123456789',
+  'data/open/.htaccess': 'Require all granted',
+  'data/open/a.txt': '',
+  'database.txt': '',
 };
 
 describe('a detected PHP site', needs('php'), () => {
@@ -55,6 +63,19 @@ describe('a detected PHP site', needs('php'), () => {
     expect((await get('/admin')).status).toBe(200);
   });
 
+  it.each([
+    ['/data/old/users.txt', 403],
+    ['//%64ata//old%2Fusers.txt?a', 403],
+    ['/admin/..%2Fdata/old/users.txt', 403],
+    ['/data/run.php/more', 403],
+    ['/data/film.mp4', 403],
+    ['/data/', 403],
+    ['/data/open/a.txt', 200],
+    ['/database.txt', 200],
+  ])('answers %s with %i, as the nearest .htaccess says', async (path, status) => {
+    expect((await get(path, { range: 'bytes=0-1' })).status).toBe(status);
+  });
+
   it('has the upload limits of its .user.ini', async () => {
     expect(await (await get('/admin/')).text()).toBe('64M 65M');
   });
@@ -89,6 +110,7 @@ describe("a Procfile's own PHP server", needs('php'), () => {
       await eventually(async () => void (await get('/')));
 
       for (const path of ['/.user.ini', '/mesh.json']) expect((await get(path)).status).toBe(404);
+      expect((await get('/data/old/users.txt')).status).toBe(403);
       expect(await (await get('/about')).text()).toBe(`127.0.0.1 127.0.0.1 ${env.PORT}`);
     },
   );

@@ -93,7 +93,7 @@ describe('readKey', () => {
 
   it.each<[string, (pem: string) => string]>([
     ['an empty file', () => ''],
-    ['a truncated key', (pem) => pem.slice(0, -30)],
+    ['a truncated key', (pem) => pem.slice(0, 90)],
     ['two keys', (pem) => pem + pem],
     ['another algorithm', (pem) => pem.replace('DK2Vw', 'DK2Vu')],
     ['base64 that is not canonical', (pem) => pem.replace(/.\n-----END/, '=\n-----END')],

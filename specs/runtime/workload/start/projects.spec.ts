@@ -85,7 +85,6 @@ describe('findStart', () => {
       'sh -c vite & node api.js',
       { ...scripts({ start: 'vite & node api.js' }), 'dist/index.html': '' },
     ],
-    ['astro dev', scripts({ start: 'astro dev' })],
     ['node a.js', scripts({ start: 'nodemon a.js' })],
     ['bun src/a.ts', { ...scripts({ dev: 'bun run --hot src/a.ts' }), 'src/a.ts': '' }],
     ['node a.js', { ...scripts({ start: 'node a.js' }), Procfile: 'web: yarn start' }],
@@ -281,12 +280,6 @@ describe('findStart', () => {
     expect(refusalOf(files)).toMatch(words);
   });
 
-  it('warns about a development server, and does not set NODE_ENV for it', () => {
-    const { notes, manifest } = found(scripts({ start: 'ng serve', build: 'ng build' }));
-    expect(notes).toEqual([expect.stringMatching(/development server.*npm run build/)]);
-    expect(manifest.runtime?.env).not.toHaveProperty('NODE_ENV');
-  });
-
   it('suggests a Procfile line for migrations, unless the start is configured explicitly', () => {
     expect(found({ 'main.py': 'app = FastAPI()', 'alembic/env.py': '' }).notes).toEqual([
       expect.stringContaining(
@@ -294,11 +287,6 @@ describe('findStart', () => {
       ),
     ]);
     expect(found({ 'mesh.json': '{}' }).notes).toBeUndefined();
-  });
-
-  it("warns that PHP's built-in server exposes files that .htaccess protects", () => {
-    const { notes } = found({ 'index.php': '', 'data/.htaccess': 'Require all denied' });
-    expect(notes).toEqual([expect.stringContaining('data/.htaccess')]);
   });
 
   it("loads Yarn's Plug'n'Play map, and finds programs in its archives", () => {

@@ -1,0 +1,46 @@
+/**
+ * Finds the access rules in an `.htaccess` file. PHP's router uses the same patterns.
+ * https://httpd.apache.org/docs/2.4/howto/access.html
+ */
+
+/** A section whose rules apply only to some files or requests. */
+export const SECTION =
+  /^[ \t]*<(Files(?:Match)?|Limit(?:Except)?|If|Else(?:If)?)\b(?![ \t]+"?\.?\*"?>)[\s\S]{0,9999}?<\/\1>/gim;
+export const DENIES_ALL =
+  /^[ \t]*(?:require[ \t]+all[ \t]+denied|deny[ \t]+from[ \t]+all)[ \t\r]*$/gim;
+export const GRANTS_ALL =
+  /^[ \t]*(?:require[ \t]+all[ \t]+granted|allow[ \t]+from[ \t]+all)[ \t\r]*$/gim;
+
+/** A section for dotfiles, which are never served anyway. */
+const FOR_DOTFILES = /^\s*<Files\w*[ \t~"']+(?:\.\w|\^\\\.)[^|>]*>/i;
+const RESTRICTS =
+  /^[ \t]*(?:require|deny[ \t]+from|allow[ \t]+from|redirect(?:match)?[ \t]+(?:40[34]|410|gone))[ \t].*|^[ \t]*rewriterule[ \t].*[[,](?:F|forbidden|R=40[34])[,\]].*/im;
+/** Apache then denies whatever no `Allow` line matches. */
+const DENIES_BY_DEFAULT = /^[ \t]*order[ \t]+allow,deny/im;
+
+export interface AccessRules {
+  /** True if the file closes its folder, and has no other access rule. */
+  readonly deniesAll: boolean;
+  /** The first rule that restricts the whole folder. */
+  readonly ofFolder: string | undefined;
+  /** The first rule that restricts anything. */
+  readonly first: string | undefined;
+}
+
+export function accessRulesIn(htaccess: string): AccessRules {
+  const text = htaccess.replaceAll(SECTION, (one) => (FOR_DOTFILES.test(one) ? '' : one));
+  const unscoped = text.replaceAll(SECTION, '');
+  const has = (part: string, rule: RegExp): boolean => part.search(rule) !== -1;
+  const firstIn = (part: string): string | undefined =>
+    (
+      RESTRICTS.exec(part.replaceAll(GRANTS_ALL, '')) ??
+      (has(part, GRANTS_ALL) ? undefined : DENIES_BY_DEFAULT.exec(part))
+    )?.[0].trim();
+
+  const hasOthers = has(text, GRANTS_ALL) || RESTRICTS.test(text.replaceAll(DENIES_ALL, ''));
+  return {
+    deniesAll: has(unscoped, DENIES_ALL) && !hasOthers,
+    ofFolder: firstIn(unscoped.replaceAll(/^[ \t]*(?:rewrite|redirect).*/gim, '')),
+    first: firstIn(text),
+  };
+}
