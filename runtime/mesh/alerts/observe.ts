@@ -398,7 +398,8 @@ export class Observer {
     const { runs } = this.#jobs;
     const isConclusive = (run: JobRun): boolean =>
       run.startedAt !== null && (run.failure === LOST.failure || !wasInterrupted(run));
-    const history = runs.getOrInsertComputed(app, () => readHistory(paths.jobs, app));
+    const history = runs.get(app) ?? readHistory(paths.jobs, app);
+    runs.set(app, history);
     const run = history.find(isConclusive);
     const key = `job ${app}`;
     const message = run === undefined || run.endedAt === null ? null : failureOf(run);
