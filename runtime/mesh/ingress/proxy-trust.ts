@@ -1,8 +1,11 @@
 /** Decides whose forwarding headers the edge believes. */
-import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { z } from 'zod';
+import { jsonIn } from '../../../machines/kernel/json.ts';
 import type { EdgeOptions } from '../../edge/edge.ts';
 import type { HomePaths } from '../../system/home.ts';
+import { readSavedText } from '../../system/saved-text.ts';
 
 /** The addresses from which a proxy on this server connects. */
 export const LOCAL_PROXIES: readonly string[] = ['127.0.0.1', '::1'];
@@ -34,7 +37,9 @@ export function proxyTrust(paths: HomePaths, settings: TrustSettings): ProxyTrus
   if (trustedProxies !== undefined) return { trustedProxies };
   // This setting says that a proxy reports every client, and it names no other server.
   if (proxyProtocol) return { trustedProxies: LOCAL_PROXIES };
-  if (!existsSync(assumed)) return { trustedProxies: [], refusesForwarded: 'all' };
-  const stored = JSON.parse(readFileSync(assumed, 'utf8')) as string[];
+
+  const text = existsSync(assumed) ? readSavedText(assumed, { isLenient: true }) : '';
+  const stored = z.array(z.string()).safeParse(jsonIn(text)).data;
+  if (stored === undefined) return { trustedProxies: [], refusesForwarded: 'all' };
   return { trustedProxies: stored, refusesForwarded: 'allowFrom' };
 }

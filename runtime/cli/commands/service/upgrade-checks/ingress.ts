@@ -1,12 +1,12 @@
 /** Finds the apps whose visitors would be refused or redirected after an upgrade from 0.6.0. */
-import { readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { jsonIn } from '../../../../../machines/kernel/json.ts';
 import { mayAssumeProxy } from '../../../../mesh/ingress/proxy-trust.ts';
 import { nameIn } from '../../../../system/allowed-hosts.ts';
 import { homePaths } from '../../../../system/home.ts';
-import { orNull } from '../../../../workload/process/proc.ts';
+import { readSavedText } from '../../../../system/saved-text.ts';
 import { nextSettings, type Check, type Deployed } from './check.ts';
 
 /** The newest lines of an access log are enough to show how visitors arrive. */
@@ -20,9 +20,11 @@ const isLoopback = (address: string): boolean => /^127\.|^::1$/.test(address);
 
 /** Returns the app's recent requests from other computers, except those to its service address. */
 function visitsOf({ app, mesh, serviceAddress = '' }: Deployed) {
-  const log = orNull(() => readFileSync(join(homePaths(mesh.home).access, `${app}.log`), 'latin1'));
+  const log = join(homePaths(mesh.home).access, `${app}.log`);
+  if (!existsSync(log)) return [];
   const servicePort = /:\d+$/.exec(serviceAddress)?.[0];
-  return (log?.split('\n') ?? [])
+  return readSavedText(log, { isLenient: true })
+    .split('\n')
     .slice(-LINES_MAX)
     .flatMap((line) => lineSchema.safeParse(jsonIn(line)).data?.request ?? [])
     .filter(({ remote_ip, client_ip }) => client_ip !== remote_ip || !isLoopback(client_ip))
