@@ -225,12 +225,12 @@ describe('the data of an app', () => {
 }).listen(process.env.PORT, '127.0.0.1');`,
     });
     const keepLine = '"data": true, "keep": ["shop.db"]';
-    // The default health check makes the app create its database.
-    expect(await deploy({})).toMatchObject({
+    // This health check makes the app create its database.
+    expect(await deploy({ health: { path: '/', stableMs: 20 } })).toMatchObject({
       exitCode: 1,
       stderr: expect.stringContaining(keepLine),
     });
-    await deploy({ health: { path: '/health', stableMs: 20 } });
+    await deploy({});
     expect(await world.ask('shop', '/add')).toBe('1 orders');
     await world.run('restart', 'shop');
     expect(await deploy({})).toMatchObject({

@@ -79,7 +79,7 @@ const atFirstGeneration = (state) => withVersion(state, { version: 1, kind: 'goo
 
 const withVariable = (state, { number }) => ({
   ...state,
-  variables: [...state.variables, `NAME_${number}`],
+  variables: [...new Set([...state.variables, `NAME_${number}`])],
 });
 
 /** An app whose first deployment did not succeed starts with that version. */
