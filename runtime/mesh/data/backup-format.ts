@@ -16,6 +16,7 @@ import type { Digest } from '../../../machines/kernel/ids.ts';
 import { ONLY_SERVER } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
 import type { HomePaths } from '../../system/home.ts';
+import { isCorruption } from '../../system/sqlite/database.ts';
 import { SQLITE_COMPANION, copyDatabase } from '../../workload/data/copy.worker.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { adoptData } from '../../workload/data/incoming.ts';
@@ -130,7 +131,9 @@ async function copyOwnDatabase(from: string, to: string): Promise<void> {
   try {
     return await copyDatabase(from, to);
   } catch (error) {
-    if (!/database is locked/.test(String(error))) throw error;
+    // A mesh runs with a damaged peer database, which must not stop the backups of its apps.
+    const isDamagedPeer = basename(from) === 'peer.sqlite' && isCorruption(error);
+    if (!isDamagedPeer && !/database is locked/.test(String(error))) throw error;
   }
   const files = [from, `${from}-wal`].filter((file) => existsSync(file));
   const stamp = (): string => files.map((file) => statSync(file).ctimeMs).join();
