@@ -119,7 +119,7 @@ export function assertNothingExposed(
   const server = fileServerOf(manifest, own);
   if (server === undefined) return;
   const served = listing.files.map(({ path }) => path).filter((one) => one.startsWith(server.root));
-  const closed = closedFolders(folder, served, server);
+  const isClosed = checkAccessRules(folder, served, server);
 
   const isSecret = (path: string): boolean =>
     (ENV_FILE.test(path) && !ENV_TEMPLATE.test(path)) ||
@@ -127,7 +127,7 @@ export function assertNothingExposed(
     PRIVATE_KEY.test(headOf(join(folder, path)));
   const secrets = served
     .filter((path) => !NOT_SENT[server.kind].test(path) && !isInPackages(path))
-    .filter((path) => !listing.included.has(path) && !closed.some((one) => path.startsWith(one)))
+    .filter((path) => !listing.included.has(path) && !isClosed(path))
     .filter(isSecret);
   if (secrets.length === 0) return;
   throw refusal(
@@ -136,24 +136,26 @@ export function assertNothingExposed(
   );
 }
 
-/** Returns the folders that the router closes. Throws for an access rule that nothing would enforce. */
-function closedFolders(folder: string, served: readonly string[], { kind }: FileServer): string[] {
+/** Throws for an access rule that nothing would enforce. Returns a test for the paths that the router denies. */
+function checkAccessRules(folder: string, served: readonly string[], { kind }: FileServer) {
   const files = served
     .filter((path) => basename(path) === '.htaccess')
     .map((path) => ({ path, ...accessRulesIn(textIn(folder, path)) }));
-  const closed = files
-    .filter(({ deniesAll }) => deniesAll && kind === 'router')
-    .map(({ path }) => path.slice(0, -basename(path).length));
+  const nearestFirst = files
+    .filter(({ deniesAll, grantsAll }) => kind === 'router' && (deniesAll || grantsAll))
+    .toSorted((a, b) => b.path.length - a.path.length);
+  const isClosed = (path: string): boolean =>
+    nearestFirst.find((one) => path.startsWith(one.path.replace(/[^/]+$/, '')))?.deniesAll === true;
 
   for (const { path, ofFolder, first } of files) {
     // Templates for static sites come with rules for file types that the site does not have.
     const rule = kind === 'static' ? ofFolder : first;
-    if (rule === undefined || closed.some((one) => path.startsWith(one))) continue;
+    if (rule === undefined || isClosed(path)) continue;
     const server = kind === 'static' ? 'The static file server' : "PHP's built-in server";
     throw refusal(
       `${server} cannot enforce this rule in ${plainText(path)}: ${plainText(rule)}`,
       `Move the files that it protects out of the served folder, or start Apache from a Procfile. If visitors may read what remains, ${toExclude(folder, [path])}`,
     );
   }
-  return closed;
+  return isClosed;
 }

@@ -210,7 +210,11 @@ export const sporeNameOf = ({ name, version }: SporeManifestSource): string =>
 
 function startOf(fullPath: string, isFolder: boolean, options: SourceOptions): FoundStart {
   const { app, process, manifest } = options;
-  if (manifest !== undefined) return { from: `the manifest of ${manifest.name}`, manifest };
+  if (manifest !== undefined) {
+    const setting = (json: string) => `set this in the manifest:\n  "release": ${json}`;
+    const unrun = isFolder ? unrunRelease(fullPath, [manifest.release], setting) : undefined;
+    return { from: `the manifest of ${manifest.name}`, manifest, unrunRelease: unrun };
+  }
   const found = isFolder ? findStart(fullPath, app, process) : findStartOfFile(fullPath, app);
   if (found !== undefined) {
     // A process that runs as a separate app leaves the release command to the web app.

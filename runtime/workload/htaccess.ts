@@ -21,6 +21,8 @@ const DENIES_BY_DEFAULT = /^[ \t]*order[ \t]+allow,deny/im;
 export interface AccessRules {
   /** True if the file closes its folder, and has no other access rule. */
   readonly deniesAll: boolean;
+  /** True if the file opens its folder, even inside a closed one. */
+  readonly grantsAll: boolean;
   /** The first rule that restricts the whole folder. */
   readonly ofFolder: string | undefined;
   /** The first rule that restricts anything. */
@@ -40,6 +42,7 @@ export function accessRulesIn(htaccess: string): AccessRules {
   const hasOthers = has(text, GRANTS_ALL) || RESTRICTS.test(text.replaceAll(DENIES_ALL, ''));
   return {
     deniesAll: has(unscoped, DENIES_ALL) && !hasOthers,
+    grantsAll: has(unscoped, GRANTS_ALL),
     ofFolder: firstIn(unscoped.replaceAll(/^[ \t]*(?:rewrite|redirect).*/gim, '')),
     first: firstIn(text),
   };

@@ -49,7 +49,9 @@ if (preg_match('~/\.(?!well-known/)|^/(mesh\.json|mesh\.toml|apps\.toml|Procfile
   foreach ([$_SERVER['SCRIPT_NAME'], preg_match('~\.\.|\x00~', $asked) ? '' : $asked] as $path)
     for ($names = array_filter(explode('/', $path), 'strlen'); ; array_pop($names)) {
       $file = implode('/', [$_SERVER['DOCUMENT_ROOT'], ...array_values($names), '.htaccess']);
-      $text = @is_file($file) ? preg_replace('~^\xEF\xBB\xBF~', '', file_get_contents($file)) : '';
+      $text = @is_file($file) ? file_get_contents($file) : '';
+      // Editors add byte order marks, and may save UTF-16.
+      $text = strtr(preg_replace('~[\x00\x80-\xFF]~', '', $text), "\r", "\n");
       $rules = preg_replace('~${SECTION.source}~im', '', $text) ?? $text;
       if (preg_match('~${GRANTS_ALL.source}~im', $rules)) break;
       if (preg_match('~${DENIES_ALL.source}~im', $rules)) {

@@ -82,6 +82,10 @@ const REFUSED: Record<string, [mentions: string, files: Record<string, string>]>
     'a/.htaccess',
     { ...PHP, 'a/.htaccess': 'Deny from all\nAllow from 10.0.0.0/8' },
   ],
+  'a PHP folder with a password inside a closed one': [
+    'a/b/.htaccess',
+    { ...PHP, 'a/.htaccess': 'Deny from all', 'a/b/.htaccess': 'Allow from all\nRequire user ann' },
+  ],
   'a PHP folder that allows nobody': ['Order', { ...PHP, 'a/.htaccess': 'Order Allow,Deny' }],
   'a PHP rule for some files': [
     'denied',
