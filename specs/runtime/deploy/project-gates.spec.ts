@@ -182,8 +182,8 @@ it("stores a project's gate for an app with additional ports and a gate in its p
 it('leaves a stopped app stopped if its first start with a gate fails', async () => {
   await using world = await sharedRepository();
   const { mesh } = world;
-  // The app listens on all addresses, which a gate does not allow.
-  const command = `command = '''node -e "require('http').createServer((_, r) => r.end()).listen(process.env.PORT)"'''`;
+  // The app starts only once.
+  const command = `command = 'mkdir $MESH_DATA_DIR/started && exec node server.js'\ndata = true`;
   await world.apply(table('staging', command));
   await mesh.stopApp('staging');
 
