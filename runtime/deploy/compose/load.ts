@@ -246,8 +246,12 @@ function addProject(loading: Loading, documents: readonly Layer[], context: File
   reportRest(top, 'project', loading);
 
   for (const [name, service] of Object.entries(services as Record<string, Fields>)) {
-    if (loading.services.has(name))
-      throw composeError(context.file, `the service ${name} is also defined by an included file`);
+    if (loading.services.has(name)) {
+      if (Object.hasOwn(documents[0]?.fields['services'] ?? {}, name))
+        throw composeError(context.file, `the service ${name} is also defined by an included file`);
+      loading.unconverted.push(`The override of the included service ${name} is not applied.`);
+      continue;
+    }
     const whole = withEnvironment(loading, withBuildContext(loading, service, context), context);
     loading.services.set(name, new Keys(whole, context.file, name));
     assertLimit(context.file, loading.services.size, APPS_MAX, 'services');
@@ -328,7 +332,7 @@ function rebased(loading: Loading, { folder }: FileContext, path: string): strin
 /** Returns a service in its long form, merged with the one that it extends. */
 function serviceIn(loading: Loading, document: Layer, name: string, context: FileContext): Fields {
   const services = (document.fields['services'] ?? {}) as Fields;
-  const written = Object.hasOwn(services, name) ? services[name] : undefined;
+  const written = Object.hasOwn(services, name) ? (services[name] ?? {}) : undefined;
   if (!isRecord(written)) throw composeError(context.file, `services.${name}: must be a service`);
   loading.count(JSON.stringify(written).length / 4, 'added');
   const { extends: parent, ...own } = withValues(loading, written, context, ['services', name]);

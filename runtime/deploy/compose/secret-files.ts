@@ -17,8 +17,13 @@ const BYTES_MAX = 97_000;
 function readSecret(path: string): string | undefined {
   const stat = statSync(path, { throwIfNoEntry: false });
   if (stat?.isFile() !== true || stat.size > BYTES_MAX) return undefined;
-  const bytes = readFileSync(path);
-  return isUtf8(bytes) && !bytes.includes(0) ? bytes.toString() : undefined;
+  try {
+    const bytes = readFileSync(path);
+    return isUtf8(bytes) && !bytes.includes(0) ? bytes.toString() : undefined;
+  } catch {
+    // Often only root can read it. The draft says so, and `mesh apply` asks for the secret.
+    return undefined;
+  }
 }
 
 /**
@@ -33,7 +38,7 @@ export function addSecretFiles(compose: Compose, service: Service): string[] {
     const value = path ? readSecret(path) : compose.secretValues.get(name);
     if (path && value === undefined)
       unconverted.push(
-        `The secret file ${source} is missing, binary, or larger than ${BYTES_MAX} bytes.`,
+        `The secret file ${source} is missing, unreadable, binary, or larger than ${BYTES_MAX} bytes.`,
       );
 
     const pointing = [...env, ...secrets].flatMap(([key, one]) => (one === target ? key : []));

@@ -148,10 +148,7 @@ export function serviceOf(
         .join(''),
     );
 
-  // The name of a program is no secret.
-  const entrypoint = wordsAt(keys, 'entrypoint', hidden, notes)?.map((word, at) =>
-    at === 0 ? (hidden.reveal(word) ?? word) : word,
-  );
+  const entrypoint = wordsAt(keys, 'entrypoint', hidden, notes);
   const command = wordsAt(keys, 'command', hidden, notes);
   const whole = [...(entrypoint ?? []), ...(command ?? [])];
   const commandLine = revealed(whole);

@@ -97,7 +97,7 @@ export function processConfig(
   return {
     user,
     cwd,
-    args: [command, ...args.map((word) => word.replaceAll(SECRET_PLACEHOLDER, valueOf))],
+    args: [command, ...args].map((word) => word.replaceAll(SECRET_PLACEHOLDER, valueOf)),
     env: Object.entries({ ...env, MESH_TOKEN: token }).map((pair) => pair.join('=')),
     capabilities: { bounding: CAPABILITIES, effective: capabilities, permitted: capabilities },
   };

@@ -148,7 +148,9 @@ export async function imageSteps(
 ): Promise<string[]> {
   const { MESH_APP: app = '', PATH } = spec.env;
   const inputs = [spec.command, PATH, image.rootfs, image.cwd, image.volumes, image.files];
-  if (!image.joins) await inspectImage(app, 'imageProgram', [spec, image], { inputs, pool });
+  // An error about a program that is a secret would show it.
+  const isChecked = !image.joins && !spec.command.includes('{secret:');
+  if (isChecked) await inspectImage(app, 'imageProgram', [spec, image], { inputs, pool });
   const bundle = join(spec.cwd, BUNDLE);
   makeFolder(bundle, 0o700);
   fs.rmSync(join(bundle, SECRETS), { force: true });

@@ -111,11 +111,11 @@ describe('an image', NEEDS_IMAGES, () => {
       command = "'two words'"
       files = { "/etc/app.conf" = "conf/app.conf", "/etc/app" = "conf" }
       links = { "db:5432" = "db" }
-      release = ["perl", "-e", "open F, '>/data/released'; print F $>"]
+      release = ["{secret:PROGRAM}", "-e", "open F, '>/data/released'; print F $>"]
       env = { B = "project" }
       secrets = ["db-key_FILE"]
       secretFiles = ["db-key_FILE"]
-      initialSecrets = { db-key_FILE = "mounted" }
+      initialSecrets = { db-key_FILE = "mounted", PROGRAM = "perl" }
       health = { stableMs = 0, command = ["perl", "-e", "exit(readlink('/proc/1/exe') !~ /perl/ || $$ == 1)"] }
       [apps.db]
       source = "${await build({ config: { Cmd: ['rows'], ExposedPorts: { '22/tcp': {}, '5432/tcp': {} } } })}"

@@ -42,6 +42,11 @@ services:
     expect([Object.keys(apps), apps.web.env, unconverted]).toEqual([['web'], { B: 'base' }, '']);
   });
 
+  it('is not dropped silently for an included service', () => {
+    const files = { 'a.yaml': BASE, 'compose.override.yaml': 'services: { db: { user: a } }' };
+    expect(converted('include: [a.yaml]', files).unconverted).toContain('included service db');
+  });
+
   const setting = (value) => `services: { web: { environment: { A: ${value} } } }`;
   it.each([
     [{ 'docker-compose.override.yml': setting('own') }, 'own'],

@@ -30,6 +30,7 @@ const PLACES = [
   [{ environment: { VIRTUAL_HOST: 'a.com', VIRTUAL_PATH: '/${SK}' } }, false],
   [{ command: 'serve --with=${SK}' }, true],
   [{ command: 'serve ${NONE:---with ${SK}}' }, true],
+  [{ entrypoint: '${SK}' }, true],
   [{ command: ['--with', '${SK}'] }, true],
   [{ entrypoint: ['sh', '-c', 'serve ${SK}'] }, true],
   [{ healthcheck: { test: 'check ${SK}' } }, false],
@@ -73,19 +74,17 @@ describe('draftProject', () => {
     const service = {
       image: 'a:${TAG}',
       user: '${ID}',
-      entrypoint: '${PROGRAM}',
       environment: ['MODE=${NONE:-live}', 'PORT=${INNER}'],
       ports: ['${OUTER}:${INNER}'],
       volumes: ['${DATA}:/data'],
       healthcheck: { test: 'true', interval: '${EVERY}' },
-      labels: ['traefik.http.routers.${PROGRAM}.rule=Host(`${DOMAIN}`)'],
+      labels: ['traefik.http.routers.${NAME}.rule=Host(`${DOMAIN}`)'],
     };
-    const values = 'TAG=7 ID=9 PROGRAM=run OUTER=80 INNER=3000 DATA=./data EVERY=5s DOMAIN=a.com';
+    const values = 'TAG=7 ID=9 NAME=a OUTER=80 INNER=3000 DATA=./data EVERY=5s DOMAIN=a.com';
     const { app, unconverted } = one(service, { '.env': values.replaceAll(' ', '\n') });
     expect(app).toMatchObject({
       source: 'docker://a:7',
       user: '9',
-      entrypoint: 'run',
       env: { MODE: 'live' },
       port: 3_000,
       volumes: ['/data'],
