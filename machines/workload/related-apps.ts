@@ -77,21 +77,32 @@ export const shortNameOf = (name: string, project: string | undefined): string |
 /** What decides the meaning of short names in an app. */
 export type NameScope = Pick<Origin, 'project' | 'shortNames'>;
 
-/**
- * The scope of an app with this history, after a deployment that was requested with `given`. Only an
- * app that starts in a project prefers that project's services. Any other app may already keep its
- * data in the app with the exact name, and a silent switch would split that data.
- */
+/** The scope of an app with this history, after a deployment that was requested with `given`. */
 export function nameScopeOf(
   history: readonly { readonly origin?: Origin | null }[],
   given: NameScope = {},
 ): NameScope {
   const project = given.project ?? history[0]?.origin?.project;
   if (project === undefined) return {};
-  // Entries that a release before 0.6.0 stored in the history lack the list.
-  const known =
-    history.length === 0
-      ? []
-      : history.find(({ origin }) => origin?.shortNames)?.origin?.shortNames;
-  return { project, ...(known && { shortNames: given.shortNames ?? known }) };
+  const known = history.find(({ origin }) => origin?.shortNames)?.origin?.shortNames;
+  return { project, shortNames: given.shortNames ?? known ?? [] };
+}
+
+/** An address, with the app that serves it and that app's project. */
+export interface NamedService {
+  readonly name: string;
+  readonly app: string;
+  readonly project: string | undefined;
+}
+
+/** The service that each name means in a scope. The project's own services take precedence. */
+export function servicesIn({ project, shortNames }: NameScope, all: readonly NamedService[]) {
+  const own = all.filter((one) => project !== undefined && one.project === project);
+  // While the project's own service is missing, the name must not lead to the other one.
+  const others = all.filter(({ app }) => !shortNames?.includes(app));
+  return new Map<string, NamedService>([
+    ...others.map((one) => [one.name, one] as const),
+    ...own.map((one) => [shortNameOf(one.name, project) ?? one.name, one] as const),
+    ...own.map((one) => [one.name, one] as const),
+  ]);
 }

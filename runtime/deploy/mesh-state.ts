@@ -4,7 +4,7 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import { isTrustedBy } from '../../machines/workload/spore-rules.ts';
-import { nameScopeOf, processApp } from '../../machines/workload/related-apps.ts';
+import { processApp } from '../../machines/workload/related-apps.ts';
 import type { AppSettings, MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import type { AppStatus } from '../workload/mesh-status.ts';
@@ -59,8 +59,5 @@ export async function readState(
           ]);
       }
   }
-  const prefersExact = new Set(
-    statuses.flatMap(({ app, deployments }) => (nameScopeOf(deployments).shortNames ? [] : app)),
-  );
-  return { plans, settings, manifests, distrusted, owners: ownersIn(statuses), prefersExact };
+  return { plans, settings, manifests, distrusted, owners: ownersIn(statuses) };
 }

@@ -32,8 +32,6 @@ export interface MeshState {
   readonly distrusted?: ReadonlySet<string>;
   /** The project that each app belongs to, if any. */
   readonly owners?: ReadonlyMap<string, string | undefined>;
-  /** The apps in which a short name means the app with that exact name, if there is one. */
-  readonly prefersExact?: ReadonlySet<string>;
 }
 
 export interface Step {
