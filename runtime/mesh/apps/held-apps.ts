@@ -12,6 +12,7 @@ import type { InstanceRecord } from '../../../machines/workload/instance-record.
 import type { Deployment } from '../../../machines/workload/plan.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import type { MeshParts } from '../compose.ts';
+import { switchedByUpgrade } from '../services/switched-names.ts';
 
 type Version = Pick<InstanceRecord, 'app' | 'digest'>;
 
@@ -22,7 +23,7 @@ type Rule = (
   history: readonly Deployment[],
 ) => Promise<string | undefined>;
 
-const FIRST_START_RULES: readonly Rule[] = [];
+const FIRST_START_RULES: readonly Rule[] = [switchedByUpgrade];
 
 /** The reasons by app, each with the start time of the deployment that was the newest. */
 type Held = Record<string, { readonly why: string; readonly startedAtMs: number }>;
