@@ -96,11 +96,12 @@ describe('an app that listens on all addresses', () => {
 
   it('restarts without passt, and has an incident, if its version has served before', async () => {
     const { mesh, run, portOf } = await start({ hasPasst: false });
+    const port = await freePort();
     const loopback = { env: { HOST: '127.0.0.1' } };
     await Promise.all([
       run('web', loopback),
       run('gated', { ...GATE, ...loopback }),
-      run('fixed', { port: await freePort() }),
+      run('fixed', { port }),
     ]);
     const outcomeOf = async (app) => {
       const { generation } = await mesh.configure({ app, env: { HOST: '0.0.0.0' } });
