@@ -121,7 +121,11 @@ export class IgnoreRules {
     );
   }
 
-  #lastMatch(path: string, isFolder: boolean, counts = (_: Pattern) => true): Pattern | undefined {
+  #lastMatch(
+    path: string,
+    isFolder: boolean,
+    counts: (one: Pattern) => boolean = () => true,
+  ): Pattern | undefined {
     const own = bytewise(path.slice(this.#base.length));
     const name = own.slice(own.lastIndexOf('/') + 1);
     const lower = name.toLowerCase();

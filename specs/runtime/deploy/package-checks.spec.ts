@@ -165,7 +165,10 @@ describe('a deployment from a folder with a .meshignore', () => {
       'mesh.json': '{ "health": { "stableMs": 0 } }',
       '.meshignore': '',
       Procfile: 'worker: sleep 600',
-      ...{ 'models/a/b.bin': '', 'config.json': '', 'a/config.json': '', 'token.txt': '' },
+      'models/a/b.bin': '',
+      'config.json': '',
+      'a/config.json': '',
+      'token.txt': '',
     });
     await deployFolder(mesh, { app: 'a', folder });
 

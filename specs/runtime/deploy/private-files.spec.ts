@@ -72,11 +72,11 @@ const PLANTS: Record<string, (folder: string) => unknown> = {
       rootCaCert: Buffer.of(2),
     }),
   'a journal': (folder) => openJournal({ path: join(folder, 'orders.db') }).close(),
-  'a journal that has had no checkpoint': async (folder) => {
+  'a journal that has had no checkpoint': (folder) => {
     const journal = openJournal({ path: dir.file('open.db') });
     for (const ending of ['', '-wal'])
       fs.copyFileSync(dir.file(`open.db${ending}`), join(folder, `orders.db${ending}`));
-    await journal.close();
+    journal.close();
   },
   'a recording': (folder) => put(folder, { night: JSON.stringify({ format: FORMAT, MARK }) }),
   'an exported volume': async (folder) => {
