@@ -230,7 +230,6 @@ describe('a secret that an app prints', () => {
     );
     await start('report', { mode: 'fail', manifest: { schedule: '0 0 1 1 *' } });
     await run('job run report');
-    delete seen['job run report'];
     const replaced = await running.configure({ app: 'shop', secrets: { TOKEN: 'canary-9-token' } });
     await deploymentOf(running, 'shop', replaced.generation);
 

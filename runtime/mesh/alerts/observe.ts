@@ -8,7 +8,7 @@ import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { JOBS } from '../../../actors/workload/paths.ts';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import { SECRET, withoutPasswords } from '../../../machines/kernel/secrets.ts';
+import { secretMask, withoutPasswords } from '../../../machines/kernel/secrets.ts';
 import { BY_RENEWAL } from '../../../machines/workload/certificate-rules.ts';
 import { formatDeployer, formatCommit } from '../../../machines/workload/changes.ts';
 import {
@@ -664,7 +664,7 @@ const formatBytes = (bytes: number): string =>
   bytes >= GIB ? `${(bytes / GIB).toFixed(1)} GiB` : `${Math.round(bytes / 1024 ** 2)} MiB`;
 
 const REASON_CHARS_MAX = 150;
-/** Shorter values, such as `1`, are not redacted because they occur in ordinary text. */
+/** An alert leaves the server, so it hides shorter values than a log does. */
 const SECRET_CHARS_MIN = 4;
 
 /** Matches the start of an error line in most runtimes and frameworks. */
@@ -687,11 +687,8 @@ export function errorLineOf(
     .filter((line) => line !== '' && !NOISE.test(line));
   const found = lines.findLast((line) => ERROR.test(line)) ?? lines.at(-1);
   if (found === undefined) return null;
-  const open = secrets
-    .filter((secret) => secret.length >= SECRET_CHARS_MIN)
-    .toSorted((a, b) => b.length - a.length)
-    .reduce((text, secret) => text.replaceAll(secret, SECRET), found);
-  return oneLine(withoutPasswords(open), REASON_CHARS_MAX);
+  const mask = secretMask(secrets, { charsMin: SECRET_CHARS_MIN });
+  return oneLine(withoutPasswords(mask(found)), REASON_CHARS_MAX);
 }
 
 /**

@@ -3,7 +3,6 @@
  * histories.
  */
 import { once } from 'node:events';
-import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { StringDecoder } from 'node:string_decoder';
 import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
@@ -12,7 +11,6 @@ import { isName } from '../../../machines/kernel/ids.ts';
 import { REMOVED_SERVER } from '../../../machines/workload/plan.ts';
 import { missingData } from '../../workload/data/errors.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
-import { LogCursor } from '../../workload/logs/log-cursor.ts';
 import type { MeshParts } from '../compose.ts';
 import type { ExecStep, JobRun } from '../control/mesh-control.ts';
 import { broadcast } from '../servers/broadcast.ts';
@@ -227,11 +225,12 @@ export class ServerJobs {
     if ('error' in first) return void response.end();
     const { instance } = first;
     const end = nextStep();
-    const log = new LogCursor(join(this.#mesh.paths.logs, app, `${instance}.log`));
+    const output = this.#mesh.logSecrets.outputOf(app, instance);
     const decoder = new StringDecoder();
     for (let last: object | void = undefined; ;) {
       last = await Promise.race([end, pause(this.#mesh.clock, OUTPUT_POLL_MS)]);
-      for await (const chunk of log.rest()) await send({ instance, output: decoder.write(chunk) });
+      for await (const chunk of output(last !== undefined))
+        await send({ instance, output: decoder.write(chunk) });
       await send(last ?? null);
       if (last !== undefined) break;
     }

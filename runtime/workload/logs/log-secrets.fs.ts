@@ -10,12 +10,15 @@ import type { Configuration } from '../../../machines/workload/plan.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import type { HomePaths } from '../../system/home.ts';
 import { createSecrets } from '../secrets.fs.ts';
+import { LogCursor } from './log-cursor.ts';
 import type { LogFilesOnDisk } from './log-files.fs.ts';
 import type { LogLine } from './log-follow.ts';
 import { LINE_CHARS_MAX } from './log-lines.ts';
 
 /** How many replaced secrets stay hidden. Only 20 logs of exited instances are kept. */
 const REPLACED_MAX = 256;
+/** More than the longest secret. */
+const HELD_BYTES_MAX = 1024 * 1024;
 
 const showAll: Mask = (line) => line;
 
@@ -78,6 +81,34 @@ export class LogSecrets {
       async *followBatches(app, selection) {
         for await (const lines of files.followBatches(app, selection)) yield masked(app, lines);
       },
+    };
+  }
+
+  /**
+   * Returns a function that yields what an instance has written since the last call. If the app has secrets, an
+   * unfinished line waits for its end, or for `isEnd`.
+   */
+  outputOf(app: string, instance: string): (isEnd: boolean) => AsyncGenerator<Buffer> {
+    const log = new LogCursor(join(this.#paths.logs, app, `${instance}.log`));
+    const maskOf = () => this.maskOf(app);
+    let held: Buffer = Buffer.alloc(0);
+
+    function* take(length: number): Generator<Buffer> {
+      const bytes = held.subarray(0, length);
+      held = held.subarray(length);
+      const text = bytes.toString();
+      const masked = maskOf()(text);
+      if (length > 0) yield masked === text ? bytes : Buffer.from(masked);
+    }
+
+    return async function* (isEnd) {
+      for await (const chunk of log.rest()) {
+        held = Buffer.concat([held, chunk]);
+        const waits = maskOf() !== showAll && held.length < HELD_BYTES_MAX;
+        const lineEnd = Math.max(held.lastIndexOf('\n'), held.lastIndexOf('\r')) + 1;
+        yield* take(waits ? lineEnd : held.length);
+      }
+      if (isEnd) yield* take(held.length);
     };
   }
 

@@ -1,9 +1,8 @@
-import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { ExecStep, JobRun } from '../../../mesh/control/mesh-control.ts';
 import { homePaths } from '../../../system/home.ts';
-import { LogCursor } from '../../../workload/logs/log-cursor.ts';
+import { LogSecrets } from '../../../workload/logs/log-secrets.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { withServerWarnings } from '../../output/all-servers.ts';
@@ -69,9 +68,9 @@ async function followCommand(
   const reading = steps[Symbol.asyncIterator]();
   const first = await reading.next();
   const instance = first.done === true ? '' : first.value.instance;
-  const log = new LogCursor(join(homePaths(home).logs, app, `${instance}.log`));
-  const copyOutput = async (): Promise<void> => {
-    if (!out.json) for await (const chunk of log.rest()) process.stdout.write(chunk);
+  const output = new LogSecrets(homePaths(home)).outputOf(app, instance);
+  const copyOutput = async (isEnd: boolean): Promise<void> => {
+    if (!out.json) for await (const chunk of output(isEnd)) process.stdout.write(chunk);
   };
   // If the job runs on another server, its output arrives with the steps.
   const lastStep = async (): Promise<ExecStep | undefined> => {
@@ -86,10 +85,10 @@ async function followCommand(
   // A failure is rethrown below, after the remaining output is printed.
   const end = ended.finally(() => (isFinished = true)).catch(() => undefined);
   while (!isFinished) {
-    await copyOutput();
+    await copyOutput(false);
     await Promise.race([pause(POLL_MS), end]);
   }
-  await copyOutput();
+  await copyOutput(true);
   const last = await ended;
   if (out.json) out.data(last, () => '');
   if (typeof last?.signal === 'string') out.note(`The job was killed by ${last.signal}.`);
