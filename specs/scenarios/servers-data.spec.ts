@@ -125,9 +125,11 @@ it(
     expect(alpha.get('/shop/')).toBe('good+new');
 
     const env = { MESH_HOME: empty.home, MESH_APPS_DIR: join(lab.folder, 'apps-3') };
-    expect(await mesh(['restore', target], { cwd: lab.folder, env, input: 'words' })).toMatchObject(
-      { exitCode: 0 },
-    );
+    const restore = (...args) =>
+      mesh(['restore', target, ...args], { cwd: lab.folder, env, input: 'words' });
+    const { id } = (await control.backupStatus()).lastGood;
+    expect((await restore()).stderr).toMatch(`--id ${id}`);
+    expect(await restore('--id', id)).toMatchObject({ exitCode: 0 });
     await empty.up('up', '--address', empty.address, '--name', 'new');
     await eventually(() => expect(empty.get('/shop/')).toBe('good+new'));
   },
