@@ -11,6 +11,7 @@ import { dataNameOf, manifestFor } from '../../../machines/workload/related-apps
 import { missingData, dataError } from '../../workload/data/errors.ts';
 import { dataNameIn } from '../../workload/data/names.ts';
 import { checkData } from '../../workload/data/records.ts';
+import { isIn } from '../../workload/process/program.ts';
 import type { MeshParts } from '../compose.ts';
 import { refuseLostVolumes } from './image-volumes.ts';
 
@@ -37,6 +38,18 @@ export async function manifestOfInstance(
 /** False for a restart, a change of variables and a rollback. */
 export const isNewVersion = async ({ fabric }: MeshParts, app: string, digest: Digest) =>
   !(await fabric.history(app)).some((one) => one.digest === digest && one.outcome === 'succeeded');
+
+/** After a rollback, the paths that the newest version has moved to the volume, where their data still is. */
+export async function keptSince(mesh: MeshParts, record: Revision & { readonly app: string }) {
+  const { data, image, security, keep = [] } = (await manifestOfInstance(mesh, record)) ?? {};
+  if (data !== true || image || security?.read_only_fs) return [];
+
+  const good = (await mesh.fabric.history(record.app)).filter((one) => one.outcome === 'succeeded');
+  const versions = [...new Set(good.toReversed().map(({ digest }) => digest))];
+  const newest = versions.includes(record.digest) && versions.at(-1);
+  const later = newest ? (await manifestOf(mesh, newest))?.keep : [];
+  return (later ?? []).filter((path) => !keep.some((own) => isIn(own, path) || isIn(path, own)));
+}
 
 /**
  * Throws MESH_ERR_DATA_MISSING if this version would start without the data that the app had

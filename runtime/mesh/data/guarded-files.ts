@@ -17,7 +17,7 @@ import { dataError } from '../../workload/data/errors.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import type { MeshParts } from '../compose.ts';
 import { CarryOver } from './carry-over.ts';
-import { isNewVersion, manifestOf, manifestOfInstance } from './data-guards.ts';
+import { isNewVersion, keptSince, manifestOf, manifestOfInstance } from './data-guards.ts';
 import type { CarryRequest, FileGuard, Rescue } from './guarded-files.types.ts';
 import {
   filesOf,
@@ -119,7 +119,8 @@ export class GuardedFiles implements FileGuard {
   }
 
   async #prepare(record: InstanceRecord, signal: AbortSignal) {
-    const { fabric, clock } = this.#parts();
+    const mesh = this.#parts();
+    const { fabric, clock } = mesh;
     const { app, instance } = record;
     const isOneOff = (await fabric.instances({ app })).every(
       (other) => other.instance !== instance,
@@ -130,7 +131,9 @@ export class GuardedFiles implements FileGuard {
     const prepareFiles = async () => {
       const files = await this.#files.prepare(record, signal);
       if (!isOneOff) await this.#inherit(record);
-      return files;
+      // An inherited database is newer than the one on the volume.
+      const later = hasKnownDatabases(filesOf(mesh, record)) ? [] : await keptSince(mesh, record);
+      return later.length > 0 ? { ...files, keep: [...(files.keep ?? []), ...later] } : files;
     };
     let prepared;
     // The deadline is the caller's.

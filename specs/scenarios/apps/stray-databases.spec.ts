@@ -214,6 +214,15 @@ describe('a database outside the volume', () => {
     });
   });
 
+  it('stays on the volume after a rollback to a version that did not keep it', async () => {
+    await exitsWith(0, deploy('back', { data: true }));
+    await exitsWith(0, deploy('back', KEEP));
+    await world.ask('back', '/?precious');
+    await outcomeOf(control().rollback('back'));
+    expect(await world.ask('back')).toBe('precious bye');
+    await control().remove('back', true);
+  });
+
   it('stays with each of several instances, and is not chosen from them for the volume', async () => {
     await exitsWith(0, deploy('twins', {}, '--min', '2'));
     const askEach = async (path) => {
