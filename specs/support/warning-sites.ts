@@ -1,4 +1,4 @@
-/** Finds the places where the library's source gives a warning. */
+/** Finds the places where the source gives a warning. */
 import type { SourceFile } from './tidy/project.ts';
 import { isFunction, nameOf, nodeIn, nodesIn, walk, type SyntaxNode } from './tidy/syntax.ts';
 
@@ -23,6 +23,14 @@ function isWarning(node: SyntaxNode, text: string): boolean {
   return name === 'once' ? /warnings|^this\.once/.test(source('callee')) : FORWARDERS.has(name);
 }
 
+/** The mesh returns the warnings of a command with its result, whereas it writes others to its own log. */
+export function isReturnedWarning(node: SyntaxNode, text: string): boolean {
+  const source = text.slice(node.start, node.end);
+  if (node.type === 'CallExpression') return /^(?:warnings\.push|addWarning)\(/.test(source);
+  if (node.type === 'VariableDeclarator') return /^warnings = \[[^\]]/.test(source);
+  return node.type === 'Property' && source.startsWith('warning: ');
+}
+
 /** The names of the functions around a node, innermost first. */
 const functionsAround = (ancestors: readonly SyntaxNode[]): string[] =>
   ancestors
@@ -34,11 +42,11 @@ const functionsAround = (ancestors: readonly SyntaxNode[]): string[] =>
     .toReversed();
 
 /** Returns `FILE FUNCTION` for each warning. */
-export function warningSitesIn(file: SourceFile): string[] {
+export function warningSitesIn(file: SourceFile, isSite = isWarning): string[] {
   const sites: string[] = [];
   if (!/warn/i.test(file.text)) return sites;
   walk(file.program, (node, ancestors) => {
-    if (!isWarning(node, file.text)) return;
+    if (!isSite(node, file.text)) return;
     const [name] = functionsAround(ancestors);
     const passesText = ancestors
       .filter(isFunction)

@@ -186,7 +186,7 @@ async function saveUser(
       await replaceLines(login.file, { home, name }, lines);
     },
   );
-  for (const problem of login.problems) out.note(`warning: ${problem}`);
+  for (const problem of login.problems) out.warn(problem);
   return record as UserRecord;
 }
 
@@ -413,10 +413,10 @@ export const ls: Run = async ({ home, out }) => {
   );
   for (const { name, login: state } of rows)
     if (LOGIN_HINTS[state] !== undefined)
-      out.note(
-        `warning: ${name} ${LOGIN_HINTS[state]} in ${login.file}. Review the file, then run: mesh access set ${name}`,
+      out.warn(
+        `${name} ${LOGIN_HINTS[state]} in ${login.file}. Review the file, then run: mesh access set ${name}`,
       );
-  for (const problem of login.problems) out.note(`warning: ${problem}`);
+  for (const problem of login.problems) out.warn(problem);
 };
 
 export const rm: Run = async (invocation) => {
@@ -456,9 +456,7 @@ export const rm: Run = async (invocation) => {
   );
   for (const { key, line } of parseKeyLines(readAuthorizedKeys(login.file)))
     if (keys.includes(key))
-      out.note(
-        `warning: The key can still log in as ${login.user}. See line ${line} of ${login.file}.`,
-      );
+      out.warn(`The key can still log in as ${login.user}. See line ${line} of ${login.file}.`);
   try {
     await replicateAccess(invocation);
     if (failure !== undefined) throw failure;

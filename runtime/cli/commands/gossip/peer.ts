@@ -36,8 +36,10 @@ export const add: Run = async ({ args, options, home, out, settings }) => {
     const known = [...(await api.peers()), { ...(await api.info()), name: 'this peer' }];
     const mistaken = known.find(({ peerId }) => peerId === publicKey);
     if (mistaken)
-      out.note(
-        `Warning: this is the id of ${peerName(mistaken.peerId, mistaken.name)}, not a public key. Use the key that \`mesh peer id\` prints on that peer.`,
+      throw cliError(
+        'MESH_ERR_CLI_USAGE',
+        `This is the id of ${peerName(mistaken.peerId, mistaken.name)}, not a public key.`,
+        { hint: 'Use the key that `mesh peer id` prints on that peer.' },
       );
     return api.addPeer({ publicKey, ...(name === undefined ? {} : { name }) });
   });

@@ -25,6 +25,7 @@ import {
   nextSettings,
 } from './upgrade-checks/check.ts';
 import { DATA_CHECKS } from './upgrade-checks/data.ts';
+import { publicAnnouncements } from './upgrade-checks/gossip.ts';
 import { INGRESS_CHECKS } from './upgrade-checks/ingress.ts';
 import { PACKAGES_CHECKS } from './upgrade-checks/packages.ts';
 import { PORTS_CHECKS } from './upgrade-checks/ports.ts';
@@ -159,7 +160,8 @@ export async function upgradeSteps(
     warn(`Could not check ${what}: ${errorMessage(error)}`);
     return [];
   };
-  const checks = [volumesWithoutData, ...(mesh.version.startsWith('0.6.') ? CHECKS_FROM_060 : [])];
+  const isFrom060 = mesh.version.startsWith('0.6.');
+  const checks = [volumesWithoutData, ...(isFrom060 ? CHECKS_FROM_060 : [])];
   const stepsOf = async (status: AppStatus): Promise<Finding[]> => {
     const { app, plan } = status;
     const packed = peekManifest(join(homePaths(mesh.home).repo, `${plan.digest}.spore`));
@@ -170,7 +172,10 @@ export async function upgradeSteps(
     return (await Promise.all(checks.map(async (check) => check(deployed)))).flat();
   };
 
-  const steps: UpgradeStep[] = [];
+  const ofPeer = isFrom060
+    ? await Promise.try(publicAnnouncements, mesh).catch(failed('gossip'))
+    : [];
+  const steps: UpgradeStep[] = ofPeer.map((step) => ({ app: 'gossip', step }));
   for (const status of await control.apps().catch(failed('the apps')))
     for (const step of await stepsOf(status).catch(failed(status.app)))
       steps.push(

@@ -54,6 +54,15 @@ const stepWith = (words: string) => [expect.stringContaining(words)];
 const STOP_FIRST = { strategy: 'stop_first' };
 
 describe('upgradeSteps', () => {
+  it('says that announcements stop being public, only if an invitation made them so', async () => {
+    const { dir, home, steps } = await deployed({});
+    expect(await steps()).toEqual([]);
+    mkdirSync(`${home}/peer/invited`, { recursive: true });
+    expect(await steps()).toEqual(stepWith('announce = true'));
+    writeFileSync(dir.file('mesh.toml'), 'announce = false');
+    expect(await steps()).toEqual([]);
+  });
+
   it.each([
     [['/srv/notes:/data'], 1],
     [['/srv/notes:/data', '/data2'], 1],
