@@ -3,10 +3,9 @@ import { existsSync } from 'node:fs';
 import { asCoded } from '../../../library/commands/errors.ts';
 import { peerPaths } from '../../../gossip/peer/peer-home.ts';
 import type { Settings } from '../../config.ts';
-import type { Finding } from '../help/doctor-checks.ts';
 
 /** A mesh runs without its peer if the peer's database is damaged. Call it only if a mesh is running. */
-export async function checkPeer({ home, meshId }: Settings): Promise<readonly Finding[]> {
+export async function checkPeer({ home, meshId }: Settings) {
   if (!existsSync(peerPaths(home).store)) return [];
   const { openPeerApi } = await import('../../../gossip/peer/control-socket.ts');
   try {
@@ -16,6 +15,6 @@ export async function checkPeer({ home, meshId }: Settings): Promise<readonly Fi
     // A running peer locks its database, and has checked it.
     const { code, message, hint } = asCoded(thrown);
     if (code !== 'MESH_ERR_DATABASE_CORRUPT') return [];
-    return [{ check: 'gossip', verdict: 'failed', found: message, advice: hint }];
+    return [{ check: 'gossip', verdict: 'failed' as const, found: message, advice: hint }];
   }
 }
