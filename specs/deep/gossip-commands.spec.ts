@@ -20,6 +20,7 @@ function shell() {
   const mesh = (...args: string[]) => meshCommand(args, { cwd: folder.path });
   return {
     mesh,
+    path: folder.path,
     write: (name: string, text: string) => {
       mkdirSync(dirname(folder.file(name)), { recursive: true });
       writeFileSync(folder.file(name), text);
@@ -120,7 +121,7 @@ describe('announcements of a mesh', () => {
     const { stdout } = await at.mesh('msg', 'ls', '--home', 'server');
     expect(stdout.match(/generation \d/g)).toEqual(['generation 2']);
 
-    // With a damaged peer, the mesh still runs its apps, and says what is wrong.
+    // With a damaged peer, the mesh still runs and backs up its apps, and says what is wrong.
     third.child.kill('SIGTERM');
     await once(third.child, 'exit');
     at.write('server/peer/peer.sqlite', 'damaged'.repeat(100));
@@ -128,6 +129,10 @@ describe('announcements of a mesh', () => {
     expect((await at.mesh('restart', 'shop', '--home', 'server')).exitCode).toBe(0);
     const status = await at.mesh('peer', 'status', '--json', '--home', 'server');
     expect(JSON.parse(status.stdout).error.code).toBe('MESH_ERR_DATABASE_CORRUPT');
+    const backup = ['backup', './vault', '--home', 'server'];
+    expect(await meshCommand(backup, { cwd: at.path, input: 'words' })).toMatchObject({
+      exitCode: 0,
+    });
   });
 });
 
