@@ -19,11 +19,9 @@ export async function checkBlockedRun(
 
   // The next successful run may be on another server.
   const reading = servers ? sharedRunsOf(servers, server).read(app) : Promise.resolve([]);
-  const shared = await withTimeout(
-    clock,
-    READ_MS,
-    reading.catch(() => undefined),
-  );
+  // An outage of etcd has its own alert.
+  const answer = reading.catch(() => undefined);
+  const shared = await withTimeout(clock, READ_MS, answer);
   if (shared === undefined) return undefined;
   const time = blockedTimeOf([...own, ...shared.filter(({ isBlocked }) => isBlocked !== true)]);
   if (time === undefined) return null;

@@ -18,7 +18,7 @@ export const partsOf = (path: string): string[] => [
 
 /** Shifts the copies, which overwrites the oldest, and makes `newest` the first. */
 export function rotate(path: string, newest = path): void {
-  const [oldest = '', ...others] = partsOf(path).with(-1, newest);
+  const [oldest = '', ...others] = partsOf(path).with(LOG_COPIES, newest);
   let free = oldest;
   for (const part of others) {
     try {

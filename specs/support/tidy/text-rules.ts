@@ -121,6 +121,7 @@ const OTHER_READS: Readonly<Record<string, Readonly<Record<string, number>>>> = 
     'workload/image/runc-config.ts': 1,
     'workload/launch-settings.fs.ts': 1,
     'workload/logs/log-times.ts': 2,
+    'workload/logs/log-writer.ts': 2,
     'workload/process/own-ports.ts': 1,
     'workload/services.fs.ts': 1,
     'workload/spore/trust.fs.ts': 1,

@@ -8,7 +8,6 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { setImmediate as turn } from 'node:timers/promises';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import { LogAppender } from '../../../../runtime/workload/logs/log-appender.ts';
@@ -238,7 +237,8 @@ describe('LogFiles', () => {
       for (let from = 0; from < 600; from += 200) {
         for (const line of lines(from, from + 200)) {
           for (const part of [line, '\n']) log.write(Buffer.from(part));
-          await turn();
+          // Lets the follower take a step.
+          await logs.tail(APP, 'other', 0);
         }
         await until(() => follow.seen.length > from + 200, 'the lines');
       }

@@ -105,9 +105,8 @@ describe('Processes (execa)', () => {
       );
       // Those that this process itself was given by whoever started it.
       const masked = inheritedFds().map(() => '/dev/null');
-      const pipe = readlinkSync(`/proc/${pid}/fd/1`);
-      expect(pipe).toMatch(/^pipe:/);
-      expect(targets()).toEqual(['/dev/null', pipe, pipe, ...masked]);
+      const { logPath } = world.spec('');
+      expect(targets()).toEqual(['/dev/null', logPath, logPath, ...masked]);
       expect(readStat(pid)).toMatchObject({ pid, group: pid, session: pid });
     });
 
@@ -512,11 +511,7 @@ describe('Processes that an earlier runtime started', () => {
     const targets = readdirSync(folder).flatMap(
       (fd) => orNull(() => readlinkSync(`${folder}/${fd}`)) ?? [],
     );
-    const toRelay = readlinkSync(`${folder}/1`);
-    expect(targets.filter((target) => /^(?:pipe|socket):/.test(target))).toEqual([
-      toRelay,
-      toRelay,
-    ]);
+    expect(targets.filter((target) => /^(?:pipe|socket):/.test(target))).toEqual([]);
   });
 
   it(
