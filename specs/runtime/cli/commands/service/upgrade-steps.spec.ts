@@ -84,7 +84,8 @@ describe('upgradeSteps', () => {
   ])('names an app that listens on %s and has %j %i times', async (host, fields, count) => {
     await using server = createServer().listen(0, host);
     await once(server, 'listening');
-    const { steps } = await deployed(fields, { instances: [{ pid: process.pid }] });
+    const instances = [{ instance: 'hello-1', pid: process.pid }];
+    const { steps } = await deployed(fields, { instances });
     expect(await steps()).toEqual(
       Array(count).fill(expect.stringContaining(`${server.address().port}`)),
     );
