@@ -11,7 +11,7 @@ import type { Address } from '../../../actors/workload/ports/process.ts';
 import { appUser } from './app-user.ts';
 
 /** Every Debian system has it. A `perl` on the PATH may be a shim that needs the user's environment. */
-export const PERL = '/usr/bin/perl';
+const PERL = '/usr/bin/perl';
 /** port-relay.pl has the system call numbers of these. */
 const PERL_ARCHITECTURES = new Set(['x64', 'arm64']);
 /** Node starts in a fraction of a second, unless the server is overloaded. */

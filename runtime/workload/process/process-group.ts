@@ -114,7 +114,7 @@ let nextScan: Promise<readonly ScannedProcess[]> | undefined;
  * before it starts share it. Otherwise instances that start or exit together would each read all of
  * /proc.
  */
-export function scanProcesses(): Promise<readonly ScannedProcess[]> {
+function scanProcesses(): Promise<readonly ScannedProcess[]> {
   nextScan ??= serialized(async () => {
     await nextTurn();
     nextScan = undefined;

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
-import { readdir, stat } from 'node:fs/promises';
+import { statSync } from 'node:fs';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../../machines/kernel/ids.ts';
@@ -167,10 +168,11 @@ async function logNames(folder: string, app: string): Promise<readonly string[]>
     if (codeOf(error) === 'ENOENT') return [];
     throw error;
   }
-  const logs = await Promise.all(
-    names
-      .filter((name) => name.endsWith(SUFFIX))
-      .map(async (name) => ({ name, atMs: (await stat(join(folder, app, name))).mtimeMs })),
-  );
+  // A log is missing for an instant while it is rotated.
+  const changedMs = (name: string): number =>
+    statSync(join(folder, app, name), { throwIfNoEntry: false })?.mtimeMs ?? Date.now();
+  const logs = [...new Set(names.map((name) => name.replace(/\.1$/, '')))]
+    .filter((name) => name.endsWith(SUFFIX))
+    .map((name) => ({ name, atMs: changedMs(name) }));
   return logs.sort((a, b) => a.atMs - b.atMs).map(({ name }) => name.slice(0, -SUFFIX.length));
 }
