@@ -2,6 +2,7 @@
  * Finds the `MESH_SERVICE_*` variables that would lead a running app to another service. The app may keep
  * its data in the first one, so a silent switch would split that data.
  */
+import { join } from 'node:path';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import {
   nameScopeOf,
@@ -9,6 +10,7 @@ import {
   type NamedService,
 } from '../../../machines/workload/related-apps.ts';
 import { serviceVariable } from '../../workload/services.fs.ts';
+import { peekManifest } from '../../workload/spore/stored-manifests.fs.ts';
 import type { MeshParts } from '../compose.ts';
 import { portService } from './services.ts';
 
@@ -38,7 +40,7 @@ export const switchAdvice = (app: string, switches: readonly string[], next: str
  * A rule for the first start after an upgrade. 0.6.0 preferred the exact name in an app that was adopted, or
  * first deployed by an earlier release. The history of such an app has no `shortNames`.
  */
-export async function switchedByUpgrade({ fabric, repo }: MeshParts, held: string) {
+export async function switchedByUpgrade({ fabric, paths }: MeshParts, held: string) {
   // A Procfile process inherits the project of its app.
   const app = (await fabric.plan(held))?.ties?.partOf ?? held;
   const history = await fabric.history(app);
@@ -51,8 +53,8 @@ export async function switchedByUpgrade({ fabric, repo }: MeshParts, held: strin
     const plan = await fabric.plan(other);
     if (!plan || plan.ties?.partOf !== undefined) continue;
     const project = (await fabric.history(other))[0]?.origin?.project;
-    // The package may be on another server.
-    const manifest = await repo.manifest(plan.digest).catch(() => undefined);
+    // The repository would wait for the worker pool, which has not started. The package may be on another server.
+    const manifest = peekManifest(join(paths.repo, `${plan.digest}.spore`));
     const names = manifest ? serviceNames(other, manifest) : [other];
     all.push(...names.map((name) => ({ name, app: other, project })));
   }

@@ -1,10 +1,11 @@
-import { globSync, readFileSync } from 'node:fs';
+import { globSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { execa } from 'execa';
 import { parse, stringify } from 'smol-toml';
 import { expect, it } from 'vitest';
-import { nameScopeOf } from '../../../machines/workload/related-apps.ts';
 import { applyProject } from '../../../runtime/index.ts';
+import { homePaths } from '../../../runtime/system/home.ts';
 import { serviceVariable } from '../../../runtime/workload/services.fs.ts';
 import { officeFiles } from '../../support/apps/office.ts';
 import { blocksOf } from '../../support/docs/markdown.ts';
@@ -51,6 +52,14 @@ async function projectWorld() {
   return {
     mesh,
     released,
+    /** Starts the mesh as after an upgrade, with apps that 0.6.0 has adopted. */
+    async upgrade() {
+      await mesh.stop();
+      using db = new DatabaseSync(homePaths(world.home).fabric);
+      db.exec("UPDATE deployments SET origin = json_remove(origin, '$.shortNames')");
+      rmSync(join(world.home, 'home.json'));
+      return world.start({ nodes: 1 });
+    },
     /** Resolves to the warnings. */
     async apply(text: string, options = {}) {
       const warnings: string[] = [];
@@ -122,21 +131,38 @@ it("deploys the project's own service first, and never falls back to the other o
 
   await deploymentOf(mesh, 'web', (await mesh.restart('web')).generation);
   expect((await world.environmentOf('web')).URL).toBe(full.MESH_SERVICE_STAGING_DB);
-  expect((await mesh.status('web')).nameClashes).toBeUndefined();
   await mesh.remove('staging-db');
   expect(await world.environmentOf('web')).not.toHaveProperty('MESH_SERVICE_DB');
 });
 
-it('keeps the address of an app that existed before its project, and warns', async () => {
+it('adopts an app whose address would change only after it has been stopped', async () => {
   await using world = await projectWorld();
+  const { mesh } = world;
   await world.apply(LIVE + table('web'));
 
-  expect(await world.apply(STAGING, { adopt: true })).toEqual([
-    'In web, MESH_SERVICE_DB is the address of db, not of staging-db. To reach staging-db, use MESH_SERVICE_STAGING_DB.',
-  ]);
-  const { MESH_SERVICE_DB } = await world.environmentOf('search');
-  expect((await world.environmentOf('web')).URL).toBe(MESH_SERVICE_DB);
-  expect((await world.mesh.status('web')).nameClashes).toEqual(['db']);
+  await expect(world.apply(STAGING, { adopt: true })).rejects.toThrow(
+    /: MESH_SERVICE_DB changes from db to staging-db\. Run `mesh stop web`[^;]*$/,
+  );
+  expect((await mesh.apps()).map(({ app }) => app)).not.toContain('staging-db');
+
+  await deploymentOf(mesh, 'web', (await mesh.stopApp('web')).generation);
+  await world.apply(STAGING, { adopt: true });
+  const { MESH_SERVICE_STAGING_DB } = await world.environmentOf('search');
+  expect((await world.environmentOf('web')).URL).toBe(MESH_SERVICE_STAGING_DB);
+});
+
+it('holds back only the app whose address an upgrade changes', async () => {
+  await using world = await projectWorld();
+  // A worker has no address, so the name web does not change in staging-db.
+  await world.apply(table('db') + table('web', 'type = "worker"'));
+  await world.apply(`project = "staging"\n${table('staging-db')}${table('staging-web')}`);
+  const mesh = await world.upgrade();
+
+  const held = JSON.parse(readFileSync(join(mesh.home, 'held.json'), 'utf8'));
+  expect(Object.keys(held).toSorted()).toEqual(['staging-web', 'staging-web-console']);
+  await expect(mesh.restart('staging-web')).rejects.toThrow(
+    'MESH_SERVICE_DB changes from db to staging-db',
+  );
 });
 
 it('refuses a variable in a value, and passes on an escaped one', async () => {
@@ -164,16 +190,4 @@ it('prefers an app of the same project that has the exact name', async () => {
   const { MESH_SERVICE_DB } = await world.environmentOf('search');
   expect(world.released.get('web').MESH_SERVICE_DB).toBe(MESH_SERVICE_DB);
   expect((await world.environmentOf('web')).URL).toBe(MESH_SERVICE_DB);
-});
-
-it.each([
-  ['an app of 0.5.0', [{ project: 'staging' }], { project: 'staging' }],
-  [
-    'a new app that 0.5.0 deployed last',
-    [{ project: 'staging' }, { project: 'staging', shortNames: [] }],
-    { project: 'staging', shortNames: ['db'] },
-  ],
-])('does not change which name takes precedence for %s', (_, origins, scope) => {
-  const history = origins.map((origin) => ({ origin }));
-  expect(nameScopeOf(history, { project: 'staging', shortNames: ['db'] })).toEqual(scope);
 });
