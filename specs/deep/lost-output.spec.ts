@@ -164,8 +164,7 @@ describe('the output of a process', needs('mount'), () => {
     'a killed log writer': {
       async act() {
         signalWriter('SIGSTOP');
-        await orderAll('print', 40);
-        signalWriter('SIGKILL');
+        await orderAll('print', 40).finally(() => signalWriter('SIGKILL'));
         await orderAll('print', 1_500);
       },
     },
