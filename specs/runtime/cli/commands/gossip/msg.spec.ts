@@ -8,6 +8,16 @@ import { scratch } from '../../../../support/scratch.ts';
 
 const YEAR_MS = 365 * 86_400_000;
 
+describe('mesh peer add', () => {
+  it("refuses a peer's id in place of its key", async () => {
+    using folder = scratch();
+    const run = (...args: string[]) => mesh([...args, '--home', 'a'], { cwd: folder.path });
+    const { peerId } = JSON.parse((await run('peer', 'id', '--json')).stdout);
+    const { exitCode, stderr } = await run('peer', 'add', peerId);
+    expect([exitCode, stderr]).toEqual([2, expect.stringContaining('is the id of this peer')]);
+  });
+});
+
 describe('mesh msg post --keep forever', () => {
   it('keeps a message after its lifetime, until mesh msg keep --off', async () => {
     using folder = scratch();
