@@ -17,7 +17,7 @@ export function converted(compose, files = {}, env = {}) {
     json: JSON.stringify(draft),
     apps: Object.fromEntries(parseProject(text, '')),
     notes: draft.flatMap(({ comments }) => comments).join('\n'),
-    unconverted: draft.flatMap(({ fields }) => fields.unconverted ?? []).join('\n'),
+    unconverted: draft.flatMap(({ fields }) => (fields.unconverted ?? []) as string[]).join('\n'),
     secrets: secretsIn(compose, file),
   };
 }

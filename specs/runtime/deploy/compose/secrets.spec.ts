@@ -1,5 +1,7 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { runCli } from '../../../../runtime/cli/program.ts';
 import { converted, one } from '../../../support/apps/converted.ts';
+import { put, scratch } from '../../../support/scratch.ts';
 
 /** Neither its name nor its value looks like a secret. It is also a valid password hash. */
 const MARK = `{SHA}${'marked'.repeat(4)}abc=`;
@@ -56,6 +58,31 @@ describe.each(Object.entries(SOURCES))('a value from %s', (_, [files, env]) => {
     }
   });
 });
+
+it.each([[[]], [['--json']]])(
+  '`mesh convert` with %j prints no value from any source',
+  async (options) => {
+    using dir = scratch();
+    const places = PLACES.map(([service], at) => [`s${at}`, { image: 'a', ...service }]);
+    const own = { image: 'a', env_file: 'a.env', environment: ['FROM_SHELL'], secrets: ['key'] };
+    const services = { ...Object.fromEntries(places), own };
+    put(dir.path, {
+      'compose.yaml': JSON.stringify({ name: 'a', services, secrets: { key: { file: 'key' } } }),
+      '.env': `SK=${MARK}`,
+      'a.env': `A=${MARK}\n${MARK}`,
+      key: MARK,
+    });
+    vi.stubEnv('FROM_SHELL', MARK);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    using stdout = vi.spyOn(process.stdout, 'write').mockReturnValue(true);
+    using stderr = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
+
+    await runCli(['convert', dir.file('compose.yaml'), ...options]);
+    const printed = [...stdout.mock.calls, ...stderr.mock.calls].join('');
+    expect(printed).toContain('FROM_SHELL');
+    expect(printed).not.toMatch(LEAK);
+  },
+);
 
 describe('draftProject', () => {
   it.each(['a.env', [{ path: 'a.env', format: 'raw' }]].map((file) => [file]))(
