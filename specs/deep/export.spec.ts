@@ -119,7 +119,7 @@ const TABLES = {
       EMPTY: '',
       'log.level': '007',
       QUOTES: `'''"\\ # \t\u007F€`,
-      LITERAL: '{{address:db}} $${MESH_SERVICE_DB}',
+      LITERAL: '{{address:db}} $${MESH_SERVICE_DB} $${KEY}',
     },
   },
   clerk: { source: 'clerk', process: 'mail' },
@@ -128,7 +128,9 @@ const TABLES = {
     source: 'desk',
     secrets: ['KEY'],
     initialSecrets: { KEY: CANARY },
+    secretFiles: ['KEY'],
     secretsFrom: 'absent.yaml#desk',
+    unconverted: [],
     processes: { mail: 1, fax: { instances: 0, env: { QUEUE: 'fax' } } },
   },
 };
