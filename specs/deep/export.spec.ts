@@ -64,6 +64,7 @@ const MANIFEST = {
   dataName: ['shared'],
   data: [true, false],
   keep: [['uploads']],
+  cache: [['tmp/cache.db']],
   backup: [COMMAND],
   release: [COMMAND],
   needs: [['LOG']],
