@@ -112,34 +112,29 @@ export async function connectMeshApi(options: AttestedConnectOptions): Promise<M
   };
 }
 
+const SENDS_SEED = new Set(['recover', 'restoreHistory']);
+
 /** Connects without attestation. Rejects with MESH_ERR_TRANSPORT_CONNECT, _TLS or _DEADLINE. */
 export async function connectUserApi(options: UserApiConnectOptions): Promise<UserApiClient> {
   const socket = await plainSocket(options);
   const certificate = peerCertificateOf(socket) ?? Buffer.of();
   const challenge = createChallenge(socket, peerPublicKeyOf(socket));
   const { transport, ...connection } = openSession(socket);
-  const userApi = callsOf(UserAPI, transport);
 
   let isVerified = options.roots !== undefined;
-  const withSeed =
-    <Args extends unknown[], Response>(call: (...args: Args) => Promise<Response>) =>
-    async (...args: Args): Promise<Response> => {
-      if (isVerified) return call(...args);
-      throw rpcError(
-        'MESH_ERR_RPC_UNATTESTED',
-        `The seed was not sent, because ${options.host}:${options.port} has not been verified.`,
-        { hint: 'Call `attest` first, connect with `roots`, or use `recoverCoordinator`.' },
-      );
-    };
+  const userApi = callsOf(UserAPI, transport, (method) => {
+    if (isVerified || !SENDS_SEED.has(method)) return;
+    throw rpcError(
+      'MESH_ERR_RPC_UNATTESTED',
+      `The seed was not sent, because ${options.host}:${options.port} has not been verified.`,
+      { hint: 'Call `attest` first, connect with `roots`, or use `recoverCoordinator`.' },
+    );
+  });
 
   return {
     ...connection,
     certificate,
-    userApi: {
-      ...userApi,
-      recover: withSeed(userApi.recover),
-      restoreHistory: withSeed(userApi.restoreHistory),
-    },
+    userApi,
     attest: async (validator, limits = {}) => {
       const { nonce } = challenge;
       const types = [...(validator.accepts ?? [])];
@@ -239,6 +234,7 @@ async function closed(session: ClientHttp2Session): Promise<void> {
 function callsOf<Service extends DescService>(
   service: Service,
   transport: Transport,
+  admit?: (method: string) => void,
 ): Calls<Service> {
   const client = createClient(service, transport) as unknown as Record<
     string,
@@ -247,6 +243,7 @@ function callsOf<Service extends DescService>(
   const calls = service.methods.map(({ localName, name }) => {
     const call = async (request: unknown, limits: CallLimits = {}): Promise<unknown> => {
       checkOptions(localName, limits, { timeoutMs: true, signal: true });
+      admit?.(localName);
       try {
         return await client[localName]?.(request, limits);
       } catch (error) {

@@ -31,6 +31,7 @@ async function trialWorld() {
     fabric,
     clock,
     tree: { snapshotOf: () => (reviews++, { status: 'active' }) },
+    files: {},
     actorFiles: counted,
     warn: (_, error) => expect.fail(String(error)),
   };

@@ -27,7 +27,7 @@ function keyFile(...seeds) {
 
 async function run(command, args, options = {}, home = 'mesh') {
   let result;
-  const out = { data: (value) => (result = value), note() {} };
+  const out = { data: (value) => (result = value), note() {}, warn() {} };
   await command({
     args,
     options,
