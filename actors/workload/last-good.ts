@@ -4,11 +4,8 @@
  */
 import type { Goal } from '../../machines/workload/agent-app.machine.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
-import type { Deployment, Revision, Slot } from '../../machines/workload/plan.ts';
+import { isSameRevision, type Deployment, type Slot } from '../../machines/workload/plan.ts';
 import type { Fabric } from './ports/fabric.ts';
-
-const isSame = (a: Revision, b: Revision): boolean =>
-  a.digest === b.digest && a.restart === b.restart;
 
 /** The deployment that the app was running when the pending one began, unless it was stopped. */
 function runningBefore(history: readonly Deployment[]): Deployment | undefined {
@@ -31,11 +28,12 @@ export async function lastGoodOf(
   const [pending] = history;
   if (pending?.outcome !== 'pending' || pending.strategy !== 'blue_green') return null;
   const good = runningBefore(history);
-  if (pending.startedAtMs >= agentStartedAtMs || !good || isSame(good, pending)) return null;
+  if (pending.startedAtMs >= agentStartedAtMs || !good || isSameRevision(good, pending))
+    return null;
 
   const { digest, restart, generation, version } = good;
   const goal = { digest, restart, generation, version, mayServe: true };
-  if (found.some((one) => one.role === 'active' && isSame(one, good))) return goal;
+  if (found.some((one) => one.role === 'active' && isSameRevision(one, good))) return goal;
 
   // A shutdown leaves no records, so the slots that the deployment added look like the others. The
   // old version gets no more slots than it was allowed, and none while another slot is serving.

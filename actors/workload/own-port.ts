@@ -102,14 +102,15 @@ export async function mustClose(
   const bypassesGate = settings.isGated === true && open.some((one) => routed.includes(one));
   if (!bypassesGate && (isOnlyGate || open.length === 0)) return false;
 
-  if ((await ownPorts.whyNoNetwork()) === null) {
-    ownPorts.exposed.set(app, { digest, ports: open });
-    return true;
-  }
   const history = await fabric.history(app);
-  return (
-    bypassesGate || !history.some((one) => one.digest === digest && one.outcome === 'succeeded')
-  );
+  const mayFail =
+    bypassesGate || !history.some((one) => one.digest === digest && one.outcome === 'succeeded');
+  if ((await ownPorts.whyNoNetwork()) !== null) return mayFail;
+  // A health command runs outside the namespace, where a port that the program has chosen is closed.
+  if (!mayFail && settings.healthCommand !== undefined && port !== toldPort) return false;
+
+  ownPorts.exposed.set(app, { digest, ports: open });
+  return true;
 }
 
 /**

@@ -7,7 +7,12 @@ import { pause } from '../../machines/kernel/clock.ts';
 import { isDeployedWith } from '../../machines/workload/changes.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
 import type { PreparedFiles } from '../../machines/workload/instance-rules.ts';
-import type { Deployment, Revision, Slot } from '../../machines/workload/plan.ts';
+import {
+  isSameRevision,
+  type Deployment,
+  type Revision,
+  type Slot,
+} from '../../machines/workload/plan.ts';
 import { instancePath } from './paths.ts';
 import type { Fabric } from './ports/fabric.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
@@ -16,9 +21,6 @@ import type { WorkloadPorts } from './ports/instance.ts';
 const REVIEW_MS = 200;
 /** A search of the instance's files costs more, so it is part of only every fifth review. */
 const REVIEWS_PER_SEARCH = 5;
-
-const isSame = (a: Revision | undefined, b: Revision): boolean =>
-  a?.digest === b.digest && a.restart === b.restart;
 
 interface Revisions {
   readonly app: string;
@@ -56,7 +58,7 @@ async function revisionsOf(fabric: Fabric, app: string): Promise<Revisions[]> {
 async function isServing(fabric: Fabric, { app, history, accepted }: Revisions): Promise<boolean> {
   return (await fabric.endpoints(app)).some(({ generation }) => {
     const deployment = history.find((one) => one.generation === generation);
-    return deployment === undefined || isSame(accepted, deployment);
+    return deployment === undefined || isSameRevision(accepted, deployment);
   });
 }
 
@@ -68,7 +70,7 @@ export async function withTrial(
 ): Promise<PreparedFiles> {
   if (actorFiles === undefined) return files;
   const revisions = await revisionsOf(fabric, record.app);
-  if (isSame(revisions[0]?.accepted, record)) return files;
+  if (isSameRevision(revisions[0]?.accepted, record)) return files;
   const earlier = revisions.filter(({ accepted }) => accepted !== undefined);
   if (earlier.length === 0) return actorFiles.beginTrial(record.instance, files, null);
   const hasStandby =
@@ -97,7 +99,8 @@ export async function followTrial(
       if (report.refusal !== undefined) return await stop();
       const record = (await fabric.instances({ app })).find((one) => one.instance === instance);
       const [own] = await revisionsOf(fabric, app);
-      if (record && isSame(own?.accepted, record)) return await actorFiles.endTrial(instance);
+      if (record && isSameRevision(own?.accepted, record))
+        return await actorFiles.endTrial(instance);
       // The first health check has searched already, but a worker passes that as soon as it runs.
       if (record?.role === 'active' && reviews++ % REVIEWS_PER_SEARCH === 1)
         await files.checkTrial?.(record);
@@ -119,7 +122,8 @@ export async function untilSuccessorTakesOver(
     const own = records.find((one) => one.instance === instance);
     const active = records.find((one) => one.ordinal === ordinal && one.role === 'active');
     const accepted = (await revisionsOf(fabric, app))[0]?.accepted;
-    if (!own || !active || !isSame(accepted, own) || isSame(accepted, active)) return;
+    if (!own || !active || !isSameRevision(accepted, own) || isSameRevision(accepted, active))
+      return;
     await pause(clock, REVIEW_MS);
   }
 }

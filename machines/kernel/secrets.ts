@@ -41,7 +41,9 @@ export type Mask = (line: string) => string;
 
 /** An imported `.env` file makes these secrets too, but they are ordinary words in a log. */
 const COMMON_SETTING =
-  /^(?:production|development|localhost|127\.0\.0\.1|postgres(?:ql)?|database|password|disabled|required|standalone)$/i;
+  /^(?:production|development|localhost|127\.0\.0\.1|postgres(?:ql)?|database|password|disabled|required|standalone|[\w:+]+:\/\/)$/i;
+/** The end of a line, or a reference that the mesh replaces with a service's address. */
+const BREAK = /\n|\$\{?MESH_SERVICE_\w+\}?|\{address:[\w-]+\}/;
 /** A shorter rest of a value at the end of a truncated line tells nothing. */
 const REST_CHARS_MIN = 4;
 
@@ -49,7 +51,7 @@ const REST_CHARS_MIN = 4;
 function printedForms(value: string): string[] {
   const password = URL.parse(value)?.password ?? '';
   const decoded = new URLSearchParams(`_=${password.replaceAll('+', '%2B')}`).get('_') ?? '';
-  const lines = [...value.split('\n'), password, decoded].map((line) => line.trim());
+  const lines = [...value.split(BREAK), password, decoded].map((line) => line.trim());
   return lines.flatMap((line) => [
     line,
     withoutPasswords(line),

@@ -144,6 +144,9 @@ export interface Revision {
   readonly restart: number;
 }
 
+export const isSameRevision = (a: Revision | undefined, b: Revision): boolean =>
+  a?.digest === b.digest && a.restart === b.restart;
+
 /** A request to change an app's desired state. */
 export interface PlanRequest {
   readonly app: string;

@@ -106,6 +106,8 @@ const PRIVATE_KEY =
 const KEY_STORE = /\.(?:p12|pfx|jks)$/i;
 const ENV_FILE = /(?:\.env|(?:^|\/)\.env\.[^/]*)$/;
 const ENV_TEMPLATE = /\b(?:example|sample|template|dist)\b[^/]*$/;
+/** The first bytes of an environment texture of Babylon.js, whose name also ends in `.env`. */
+const TEXTURE = '\u0086\u0016\u0087\u0096';
 /** PHP's server runs a script instead of sending it, and the router hides dotfiles. */
 const NOT_SENT = { static: /$^/, router: /\.php$|(?:^|\/)\.(?!well-known\/)/, php: /\.php$/ };
 
@@ -121,10 +123,11 @@ export function assertNothingExposed(
   const served = listing.files.map(({ path }) => path).filter((one) => one.startsWith(server.root));
   const isClosed = checkAccessRules(folder, served, server);
 
-  const isSecret = (path: string): boolean =>
-    (ENV_FILE.test(path) && !ENV_TEMPLATE.test(path)) ||
-    KEY_STORE.test(path) ||
-    PRIVATE_KEY.test(headOf(join(folder, path)));
+  const isSecret = (path: string): boolean => {
+    const head = headOf(join(folder, path));
+    const isEnvFile = ENV_FILE.test(path) && !ENV_TEMPLATE.test(path) && !head.startsWith(TEXTURE);
+    return isEnvFile || KEY_STORE.test(path) || PRIVATE_KEY.test(head);
+  };
   const secrets = served
     .filter((path) => !NOT_SENT[server.kind].test(path) && !isInPackages(path))
     .filter((path) => !listing.included.has(path) && !isClosed(path))

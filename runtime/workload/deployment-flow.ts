@@ -16,15 +16,15 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { counted } from '../../machines/kernel/quantities.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
 import type { InstanceChange } from '../../machines/workload/instance-rules.ts';
-import type {
-  Assignment,
-  Outcome,
-  Plan,
-  PlanRequest,
-  Revision,
-  Slot,
-  SlotReport,
-  SlotState,
+import {
+  isSameRevision,
+  type Assignment,
+  type Outcome,
+  type Plan,
+  type PlanRequest,
+  type Slot,
+  type SlotReport,
+  type SlotState,
 } from '../../machines/workload/plan.ts';
 import {
   FlowRecord,
@@ -302,7 +302,8 @@ export class DeploymentFlows {
     app.unwatch = undefined;
     if (app.flow?.isRunning) app.flow.setOutcome('superseded');
     const flow = (app.flow = this.#open(titleOf(plan, before, command), command, before));
-    const isUpdate = plan.intent === 'run' && before?.intent === 'run' && !isSame(before, plan);
+    const isUpdate =
+      plan.intent === 'run' && before?.intent === 'run' && !isSameRevision(before, plan);
     app.green = isUpdate ? plan : undefined;
     const detail = `generation ${plan.generation}`;
     flow.step(this.#tree, {
@@ -443,7 +444,7 @@ export class DeploymentFlows {
     if (app === undefined) return;
     const { node: group } = slot;
     const { green } = app;
-    const isBlue = green !== undefined && 'token' in slot && !isSame(slot, green);
+    const isBlue = green !== undefined && 'token' in slot && !isSameRevision(slot, green);
     const idOf = (lane: Lane): string => {
       if (lane === 'service' && isBlue) return `blue:${group}`;
       return lane === 'agent' || lane === 'service' ? `${lane}:${group}` : lane;
@@ -471,7 +472,7 @@ export class DeploymentFlows {
       blue ??
       this.#instances
         .values()
-        .find((one) => one.app === app && one.node === group && !isSame(one, green));
+        .find((one) => one.app === app && one.node === group && !isSameRevision(one, green));
     return [
       ...(old
         ? [{ id: `blue:${group}`, name: `blue ${old.version}`, group, colour: 'blue' } as const]
@@ -480,9 +481,6 @@ export class DeploymentFlows {
     ];
   }
 }
-
-const isSame = (a: Revision, b: Revision): boolean =>
-  a.digest === b.digest && a.restart === b.restart;
 
 /** Remembers the value, and returns whether it differs from the previous one. */
 function isNew({ seen }: App, key: string, value: string): boolean {

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { homePaths } from '../../runtime/system/home.ts';
 import { createFabric } from '../../runtime/workload/fabric/fabric.sqlite.ts';
+import { withHolds } from '../../runtime/mesh/apps/held-apps.ts';
 import { signManifest } from '../../runtime/workload/spore/signing.ts';
 import { createTrustStore } from '../../runtime/workload/spore/trust.fs.ts';
 import { mesh as command } from '../support/mesh/command.ts';
@@ -59,4 +60,17 @@ it('an app that the first start holds back keeps its instance, and is free after
 
   await mesh.stopApp('hello');
   expect((await deploy(mesh, digest, ONE)).deployment.outcome).toBe('succeeded');
+});
+
+it.each([
+  ['db-0123abcd-health', 'prepared'],
+  ['db-0123abcd-renewal', 'prepared'],
+  ['db-exec-0123abcd', 'prepared'],
+  ['db-backup-0123abcd', 'prepared'],
+  ['db-0123abcd', 'MESH_ERR_INSTANCE_FAILED'],
+  ['db-release-0123abcd', 'MESH_ERR_INSTANCE_FAILED'],
+])('the files of %s, whose app is held back, are %s', async (instance, outcome) => {
+  const repo = { manifest: async () => ({ data: true, keep: ['uploads:/app/uploads'] }) };
+  const files = withHolds({ prepare: async () => 'prepared' }, () => ({ repo }));
+  expect(await files.prepare({ app: 'db', instance }).catch(({ code }) => code)).toBe(outcome);
 });

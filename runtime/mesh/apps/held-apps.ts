@@ -69,7 +69,7 @@ export async function assertFree(parts: Parts, { app, digest }: Version): Promis
 }
 
 /** Matches the names of the commands that only check or save what an app has. */
-const INSPECTS = /^-(?:exec|health|backup)-[\da-f]{8}$/;
+const INSPECTS = /^-(?:(?:exec|backup)-[\da-f]{8}|[\da-f]{8}-(?:health|renewal))$/;
 
 export const withHolds = (files: SporeFiles, parts: () => Parts): SporeFiles => ({
   ...files,

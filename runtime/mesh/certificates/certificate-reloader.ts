@@ -16,7 +16,10 @@ import type { SporeManifest } from '../../../machines/workload/manifest.schema.t
 import type { MeshIdentities } from '../../coordinator/client/compose-certificates.ts';
 import { confirm } from '../../workload/process/process-group.ts';
 import { currentCertificateOf } from './certificate-view.ts';
+import { withStopFirst } from '../../../machines/workload/requests.ts';
+import { assertFree } from '../apps/held-apps.ts';
 import type { MeshParts } from '../compose.ts';
+import { rescueDatabases } from '../data/rescue.ts';
 
 const ROUND_MS = 2_000;
 /** The poll interval while a certificate is being renewed. */
@@ -181,7 +184,12 @@ export class CertificateReloader {
       if (!isWanted || newest?.outcome === 'pending') return false;
       const { version, min, max, strategy, nutrients } = plan;
       const origin = { by: BY_RENEWAL };
-      const same = { app, digest, version, min, max, strategy, nutrients };
+      await assertFree(this.#parts, plan);
+      const { stopFirst } = await rescueDatabases(this.#parts, app);
+      const same = withStopFirst(
+        { app, digest, version, min, max, strategy, nutrients },
+        stopFirst,
+      );
       return (await fabric.publishIf({ ...same, restart: true, origin }, { basis })) !== 'stale';
     }).catch((error: unknown) => {
       ports.warn(`restarting ${app} for its new certificate`, error);

@@ -32,7 +32,7 @@ export const FORMATS = { format: 3, fabric: MIGRATIONS.length } as const;
  * cannot be forgotten.
  */
 const EXCLUDED =
-  /^(?:data|data\.next|repo|git|logs|pipes|access|instances|machine|coverage|reserve|home\.json|journal\.sqlite)$/;
+  /^(?:data|data\.next|repo|git|logs|log-secrets|pipes|access|instances|machine|coverage|reserve|home\.json|journal\.sqlite)$/;
 const TEMPORARY = /\.(?:lock|pid|tmp|sqlite\.v\d+)$|^groups\.v5$/;
 const COPIES_MAX = 20;
 /** The fabric tables that describe servers and processes. */

@@ -10,7 +10,7 @@ import { pause } from '../../../machines/kernel/clock.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { serializeByKey } from '../../../machines/kernel/serialize.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
-import type { Plan, Revision } from '../../../machines/workload/plan.ts';
+import { isSameRevision, type Plan, type Revision } from '../../../machines/workload/plan.ts';
 import { instanceFolder } from '../../system/home.ts';
 import { refuseTrial } from '../../workload/actor-files.fs.ts';
 import { dataError } from '../../workload/data/errors.ts';
@@ -41,9 +41,6 @@ const EXIT_POLL_MS = 50;
 const UNSAVED_EXITS_MAX = 10;
 
 export const isStopped = (plan: Plan | null): boolean => plan?.intent === 'stop' || plan?.max === 0;
-
-const isSame = (a: Revision, b: Revision): boolean =>
-  a.digest === b.digest && a.restart === b.restart;
 
 export class GuardedFiles implements FileGuard {
   readonly #files: SporeFiles;
@@ -195,7 +192,7 @@ export class GuardedFiles implements FileGuard {
 
     if (record && (await this.#mustHold(record))) {
       const plan = await mesh.fabric.plan(record.app);
-      const isUnplanned = plan !== null && isSame(plan, record) && !isStopped(plan);
+      const isUnplanned = plan !== null && isSameRevision(plan, record) && !isStopped(plan);
       await this.#hold(filesOf(mesh, record), isUnplanned);
       // Otherwise the next instance cleans up, once it has the databases.
       if (await this.#isFullyServed(record.app)) void this.#cleanUp(record.app);
@@ -306,7 +303,7 @@ export class GuardedFiles implements FileGuard {
 
   async #hasServed(record: InstanceRecord): Promise<boolean> {
     const history = await this.#parts().fabric.history(record.app);
-    return history.some((entry) => entry.outcome === 'succeeded' && isSame(entry, record));
+    return history.some((entry) => entry.outcome === 'succeeded' && isSameRevision(entry, record));
   }
 
   async #wantsCopies({ digest }: Revision): Promise<boolean> {

@@ -1,9 +1,10 @@
 /**
  * Hides an app's secrets in its output. A log outlives a change of secrets, and `mesh logs` works without a running
- * mesh, so each app's log folder has a list of the secrets that its instances got, still encrypted.
+ * mesh, so each app has a list of the secrets that its instances got, still encrypted.
  */
-import { mkdirSync, readFileSync, statSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { jsonIn } from '../../../machines/kernel/json.ts';
 import { secretMask, type Mask } from '../../../machines/kernel/secrets.ts';
 import { serializeByKey } from '../../../machines/kernel/serialize.ts';
 import type { Configuration } from '../../../machines/workload/plan.ts';
@@ -23,11 +24,11 @@ const HELD_BYTES_MAX = 1024 * 1024;
 const showAll: Mask = (line) => line;
 
 export class LogSecrets {
-  readonly #paths: Pick<HomePaths, 'logs' | 'secrets'>;
+  readonly #paths: HomePaths;
   readonly #masks = new Map<string, { readonly version: string; readonly mask: Mask }>();
   readonly #locked = serializeByKey();
 
-  constructor(paths: Pick<HomePaths, 'logs' | 'secrets'>) {
+  constructor(paths: HomePaths) {
     this.#paths = paths;
   }
 
@@ -74,6 +75,11 @@ export class LogSecrets {
     };
     return {
       ...files,
+      discard: async (app) => {
+        await files.discard(app);
+        rmSync(this.#pathOf(app), { force: true });
+        this.#masks.delete(app);
+      },
       tail: async (app, ...rest) => (await files.tail(app, ...rest)).map(this.maskOf(app)),
       async *follow(app, selection) {
         for await (const line of files.follow(app, selection)) yield* masked(app, [line]);
@@ -113,13 +119,14 @@ export class LogSecrets {
   }
 
   #pathOf(app: string): string {
-    return join(this.#paths.logs, app, 'secrets.json');
+    return join(this.#paths.home, 'log-secrets', `${app}.json`);
   }
 
   #listed(app: string): readonly string[] {
     const path = this.#pathOf(app);
     if (statSync(path, { throwIfNoEntry: false }) === undefined) return [];
-    return JSON.parse(readFileSync(path, 'utf8')) as string[];
+    // A damaged list must not stop the app. Its next start writes a new one.
+    return (jsonIn(readFileSync(path, 'utf8')) as string[] | undefined) ?? [];
   }
 
   *#opened(list: readonly string[]): Generator<[value: string, sealed: string]> {

@@ -104,13 +104,24 @@ export class IgnoreRules {
   }
 
   /**
-   * True if a `!` pattern asks for this path. A wildcard that only makes an exception to an earlier
-   * line does not, as in `*` followed by `!*.json`.
+   * How a `!` pattern asks for this path: by its name, or by a wildcard. An `exception` only undoes an earlier line, as
+   * `!/public` after `/*`. A wildcard that does so, as `!*.json` after `*`, asks for nothing.
    */
-  includes(path: string, isFolder: boolean): boolean {
+  requestFor(path: string, isFolder: boolean): 'name' | 'wildcard' | 'exception' | undefined {
     const last = this.#lastMatch(path, isFolder);
-    if (last?.isNegated !== true) return false;
-    return !last.hasWildcard || !this.#lastMatch(path, isFolder, (one) => !one.isNegated);
+    if (last?.isNegated !== true) return undefined;
+
+    const excludes = (one: Pattern): boolean => !one.isNegated;
+    const isExcluded = this.#lastMatch(path, isFolder, excludes) !== undefined;
+    if (!last.hasWildcard) return isExcluded && isFolder ? 'exception' : 'name';
+
+    for (
+      let at = path.lastIndexOf('/');
+      at >= this.#base.length;
+      at = path.lastIndexOf('/', at - 1)
+    )
+      if (this.#lastMatch(path.slice(0, at), true, excludes)) return undefined;
+    return isExcluded ? undefined : 'wildcard';
   }
 
   /** True if a `!` pattern may match a path inside this folder. */

@@ -77,7 +77,7 @@ export interface Listing {
   readonly byDefault: readonly string[];
   /** The keys and state that the mesh has written. */
   readonly privateFiles: readonly string[];
-  /** The files that a `!` line of `.meshignore` asks for. */
+  /** The files that a `!` line of `.meshignore` names, without a wildcard. */
   readonly included: ReadonlySet<string>;
   /** Empty folders are excluded, because a spore contains only files. */
   readonly emptyFolders: readonly string[];
@@ -126,12 +126,16 @@ export function scanFolder(folder: string, options: ListOptions = {}): Listing {
   /** Returns undefined if Git excludes the path, and `.meshignore` does not bring it back. */
   function kindOf(path: string, isFolder: boolean, scope: IgnoreScope): Kind | undefined {
     const kind = kindByGit(path, isFolder, scope);
-    if (!scope.own.some((rules) => rules.includes(prefix + path, isFolder))) {
+    const request = scope.own
+      .map((rules) => rules.requestFor(prefix + path, isFolder))
+      .findLast(Boolean);
+    if (request === undefined) {
       const isEntered = isFolder && scope.own.some((rules) => rules.includesInside(prefix + path));
       return kind ?? (isEntered ? 'skipped' : undefined);
     }
 
-    if (!isFolder) included.add(path);
+    if (request === 'exception' && kind === 'sources') return kind;
+    if (request === 'name' && !isFolder) included.add(path);
     const ignoresContent = isFolder && verdictOf(scope.git, `${prefix}${path}/${ANY}`, false);
     return kind === 'packages' || (kind === 'sources' && ignoresContent !== true) ? kind : 'built';
   }

@@ -14,6 +14,13 @@ describe('secretMask', () => {
     ['a value in JSON', ['pass"word\\1'], '{"a":"pass\\"word\\\\1"}', '{"a":"(secret)"}'],
     ['a value in a query', ['a+b/c=d&e'], '/?k=a%2Bb%2Fc%3Dd%26e', '/?k=(secret)'],
     ["a URL's password", ['redis://:p%40ss+word@db'], 'AUTH p@ss+word', 'AUTH (secret)'],
+    [
+      'a value around an address',
+      ['app:hunter2@tcp($MESH_SERVICE_DB)/a'],
+      'app:hunter2@tcp(127.0.0.1:1)/a',
+      '(secret)127.0.0.1:1)/a',
+    ],
+    ['no scheme before an address', ['https://{address:api}'], 'https://a', 'https://a'],
     ['no short value', ['1234567'], 'id 1234567', 'id 1234567'],
     ['no common setting', ['production'], 'in production', 'in production'],
     ['no start of a value in a whole line', ['abcdefghijk'], 'abcdef', 'abcdef'],

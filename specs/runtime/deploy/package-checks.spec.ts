@@ -129,6 +129,7 @@ const ACCEPTED: Record<string, Record<string, string>> = {
   'a site with a template and a library for keys': {
     ...SITE,
     '.env.example': 'A=',
+    'studio.env': Buffer.from('86168796f6d69636', 'hex'),
     'jose.js': 'pem.startsWith("-----BEGIN PRIVATE KEY-----")',
   },
 };

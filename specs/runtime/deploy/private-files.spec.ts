@@ -90,6 +90,13 @@ const PLANTS: Record<string, (folder: string) => unknown> = {
   'a file that .meshignore lists': (folder) => put(folder, { 'draft.txt': MARK }),
   'an ignored file among the exceptions of .meshignore': (folder) =>
     put(folder, { '.meshignore': '*\n!*.json', 'account.json': MARK }),
+  'an ignored file in a folder of an allow-list': (folder) =>
+    put(folder, {
+      '.meshignore': '/*\n!/index.html\n!/public\n!/public/**\n!/config',
+      'public/account.json': MARK,
+      'config/.gitignore': '*',
+      'config/prod.json': MARK,
+    }),
   'the neighbors of a file that .meshignore brings back': (folder) =>
     put(folder, {
       '.meshignore': '!dumps/old/public.txt',
