@@ -47,7 +47,7 @@ const BREAK = /\n|\$\{?MESH_SERVICE_\w+\}?|\{address:[\w-]+\}/;
 /** A shorter rest of a value at the end of a truncated line tells nothing. */
 const REST_CHARS_MIN = 4;
 
-/** The ways in which a program prints a value: by lines, in JSON, in a URL, or only its URL's password. */
+/** The ways in which a program prints a value: by lines, in quotes, in a URL, or only its URL's password. */
 function printedForms(value: string): string[] {
   const password = URL.parse(value)?.password ?? '';
   const decoded = new URLSearchParams(`_=${password.replaceAll('+', '%2B')}`).get('_') ?? '';
@@ -56,6 +56,8 @@ function printedForms(value: string): string[] {
     line,
     withoutPasswords(line),
     JSON.stringify(line).slice(1, -1),
+    line.replaceAll('\\', '\\\\'),
+    line.replaceAll(/[\\']/g, String.raw`\$&`),
     encodeURIComponent(line.toWellFormed()),
   ]);
 }

@@ -104,7 +104,10 @@ function fileServerOf({ runtime }: SporeManifestSource, own: string): FileServer
 const PRIVATE_KEY =
   /-----BEGIN [A-Z ]{0,20}PRIVATE KEY(?: BLOCK)?-----(?:\s|\\[rn]){1,80}(?:[A-Za-z\d+/]{40}|Proc-Type|Version|Comment)|^PuTTY-User-Key-File/;
 const KEY_STORE = /\.(?:p12|pfx|jks)$/i;
-const ENV_FILE = /(?:\.env|(?:^|\/)\.env\.[^/]*)$/;
+const ENV_FILE = /(?:\.env|(?:^|\/)\.env\.[^/]*)$/i;
+/** A name such as `env.production` or `prod.env.bak`. It counts only if the file has variables. */
+const MAYBE_ENV_FILE = /(?:^|[/.])env(?:\.[^/]*)?(?<!\.(?:[cm]?[jt]sx?|html?|md|map|php))$/i;
+const VARIABLE = /^(?:export )?[A-Z][A-Z\d_]*=/m;
 const ENV_TEMPLATE = /\b(?:example|sample|template|dist)\b[^/]*$/;
 /** The first bytes of an environment texture of Babylon.js, whose name also ends in `.env`. */
 const TEXTURE = '\u0086\u0016\u0087\u0096';
@@ -125,8 +128,12 @@ export function assertNothingExposed(
 
   const isSecret = (path: string): boolean => {
     const head = headOf(join(folder, path));
-    const isEnvFile = ENV_FILE.test(path) && !ENV_TEMPLATE.test(path) && !head.startsWith(TEXTURE);
-    return isEnvFile || KEY_STORE.test(path) || PRIVATE_KEY.test(head);
+    const isEnvFile = ENV_FILE.test(path)
+      ? !head.startsWith(TEXTURE)
+      : MAYBE_ENV_FILE.test(path) && VARIABLE.test(head);
+    return (
+      (isEnvFile && !ENV_TEMPLATE.test(path)) || KEY_STORE.test(path) || PRIVATE_KEY.test(head)
+    );
   };
   const secrets = served
     .filter((path) => !NOT_SENT[server.kind].test(path) && !isInPackages(path))
@@ -150,9 +157,13 @@ function checkAccessRules(folder: string, served: readonly string[], { kind }: F
   const isClosed = (path: string): boolean =>
     nearestFirst.find((one) => path.startsWith(one.path.replace(/[^/]+$/, '')))?.deniesAll === true;
 
-  for (const { path, ofFolder, first } of files) {
+  for (const { path, ofFolder, first, sectionFor } of files) {
     // Templates for static sites come with rules for file types that the site does not have.
-    const rule = kind === 'static' ? ofFolder : first;
+    const below = () =>
+      served
+        .filter((one) => one.startsWith(path.replace(/[^/]+$/, '')) && !/(?:^|\/)\./.test(one))
+        .map((one) => basename(one));
+    const rule = kind === 'static' ? (ofFolder ?? sectionFor(below())) : first;
     if (rule === undefined || isClosed(path)) continue;
     const server = kind === 'static' ? 'The static file server' : "PHP's built-in server";
     throw refusal(

@@ -46,6 +46,15 @@ export function unescapeProject(project: Project): Project {
   return new Map(apps);
 }
 
+/** A secret cannot replace the variables that the mesh sets. */
+const ADVICE = [
+  [/\{MESH_SERVICE_/, 'For an address, write only ${MESH_SERVICE_NAME}'],
+  [
+    /\$\{?(?:PORT\b|MESH_(?!SERVICE_))/,
+    'Read that variable in the app, or use it in the start command',
+  ],
+] as const;
+
 function* findProblems(app: string, entry: ProjectApp): Generator<string> {
   const { unconverted = [], processes = {} } = entry;
   if (unconverted.length > 0)
@@ -54,9 +63,9 @@ function* findProblems(app: string, entry: ProjectApp): Generator<string> {
   const tables = Object.values(processes).filter((one) => typeof one !== 'number');
   for (const [name, value] of [entry, ...tables].flatMap(({ env }) => Object.entries(env))) {
     if (!hasReference(value)) continue;
-    const advice = value.includes('{MESH_SERVICE_')
-      ? 'For an address, write only ${MESH_SERVICE_NAME}'
-      : `Write secrets = ["${name}"] instead, and run \`mesh secret set ${app} ${name}\``;
+    const advice =
+      ADVICE.find(([pattern]) => pattern.test(value))?.[1] ??
+      `Write secrets = ["${name}"] instead, and run \`mesh secret set ${app} ${name}\``;
     yield `${name} of ${app} refers to a variable, which a project file does not expand. ${advice}. For a literal $ before a name, write $$`;
   }
 }

@@ -1,5 +1,5 @@
 /** Makes PHP's built-in server, whose defaults suit development, behave like a web server. */
-import { DENIES_ALL, GRANTS_ALL, SECTION } from './htaccess.ts';
+import { DENIES_ALL, FILES, GRANTS_ALL, SECTION } from './htaccess.ts';
 
 /** Asks for the router in a manifest's arguments. PHP itself ignores the setting. */
 export const PHP_ROUTER_SETTING = 'mesh.router=1';
@@ -52,6 +52,12 @@ if (preg_match('~/\.(?!well-known/)|^/(mesh\.json|mesh\.toml|apps\.toml|Procfile
       $text = @is_file($file) ? file_get_contents($file) : '';
       // Editors add byte order marks, and may save UTF-16.
       $text = strtr(preg_replace('~[\x00\x80-\xFF]~', '', $text), "\r", "\n");
+      preg_match_all('~${SECTION.source}~im', $text, $sections);
+      foreach (preg_grep('~${GRANTS_ALL.source}~im', $sections[0] ?? []) as $section) {
+        if (!preg_match('~${FILES.source.replaceAll("'", String.raw`\'`)}~i', $section, $files)) continue;
+        $name = basename($path);
+        if ($files[1] ? @preg_match("\x01$files[2]\x01", $name) : fnmatch($files[2], $name)) break 2;
+      }
       $rules = preg_replace('~${SECTION.source}~im', '', $text) ?? $text;
       if (preg_match('~${GRANTS_ALL.source}~im', $rules)) break;
       if (preg_match('~${DENIES_ALL.source}~im', $rules)) {

@@ -154,7 +154,9 @@ async function check(
       : await outdatedJobWarnings(mesh, request, manifest, drafted.jobs);
 
   async function rescue(): Promise<Ready<Plan>> {
-    const rescued = await rescueDatabases(mesh, app, { digest, manifest });
+    const { min = 1, max = 1 } = (await fabric.plan(app)) ?? {};
+    const addsInstances = request.max > 1 && (request.min > min || request.max > max);
+    const rescued = await rescueDatabases(mesh, app, { digest, manifest, addsInstances });
     // A database moves to the volume after its instance has stopped, and before the release command.
     const isCarrying = rescued.carriedOn !== undefined;
     const dataOn =

@@ -21,6 +21,7 @@ describe('secretMask', () => {
       '(secret)127.0.0.1:1)/a',
     ],
     ['no scheme before an address', ['https://{address:api}'], 'https://a', 'https://a'],
+    ['a value in single quotes', ['pass"word\\1'], `'pass"word\\\\1'`, "'(secret)'"],
     ['no short value', ['1234567'], 'id 1234567', 'id 1234567'],
     ['no common setting', ['production'], 'in production', 'in production'],
     ['no start of a value in a whole line', ['abcdefghijk'], 'abcdef', 'abcdef'],

@@ -104,6 +104,11 @@ const REFUSED: Record<string, [mentions: string, files: Record<string, string>]>
   ],
   'a private key in a PHP site': ['tls.pem', { ...PHP, 'tls.pem': KEY }],
   'an env file in a static site': ['prod.env', { ...SITE, 'prod.env': 'A=1' }],
+  'a copy of an env file': ['prod.ENV.bak', { ...SITE, 'prod.ENV.bak': 'KEY=1' }],
+  'a rule for a file of a static site': [
+    '.htaccess',
+    { ...SITE, 'a.sql': '', '.htaccess': '<Files "*.sql">\nRequire all denied\n</Files>' },
+  ],
 };
 
 const ACCEPTED: Record<string, Record<string, string>> = {
@@ -118,6 +123,10 @@ const ACCEPTED: Record<string, Record<string, string>> = {
     'a/b/.htaccess': 'Require valid-user',
     'a/tls.pem': KEY,
   },
+  'a closed PHP folder that opens some files': {
+    ...PHP,
+    'a/.htaccess': 'Deny from all\n<FilesMatch "\\.css$">\nAllow from all\n</FilesMatch>',
+  },
   'PHP rules that restrict nothing that is served': {
     'public/index.php': '',
     'public/.htaccess':
@@ -129,6 +138,8 @@ const ACCEPTED: Record<string, Record<string, string>> = {
   'a site with a template and a library for keys': {
     ...SITE,
     '.env.example': 'A=',
+    'env.js': 'API=1',
+    '.htaccess': '<FilesMatch "\\.(bak|sql)$">\nRequire all denied\n</FilesMatch>',
     'studio.env': Buffer.from('86168796f6d69636', 'hex'),
     'jose.js': 'pem.startsWith("-----BEGIN PRIVATE KEY-----")',
   },

@@ -18,6 +18,12 @@ const SITE = {
   'data/run.php': '',
   'data/film.mp4': '0123456789',
   'data/open/.htaccess': 'Require all granted',
+  'plugin/.htaccess':
+    'Deny from all\n<FilesMatch "^(a|b)\\.css$">\n\tRequire all granted\n</FilesMatch>\n<Files \'*.js\'>\nAllow from all\n</Files>',
+  'plugin/a.css': '',
+  'plugin/a.js': '',
+  'plugin/c.css': '',
+  'plugin/own.php': '',
   'data/open/a.txt': '',
   'database.txt': '',
 };
@@ -72,6 +78,10 @@ describe('a detected PHP site', needs('php'), () => {
     ['/data/', 403],
     ['/data/open/a.txt', 200],
     ['/database.txt', 200],
+    ['/plugin/a.css', 200],
+    ['/plugin/a.js', 200],
+    ['/plugin/c.css', 403],
+    ['/plugin/own.php/a.css', 403],
   ])('answers %s with %i, as the nearest .htaccess says', async (path, status) => {
     expect((await get(path, { range: 'bytes=0-1' })).status).toBe(status);
   });

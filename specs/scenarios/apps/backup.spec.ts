@@ -233,6 +233,7 @@ describe('the data of an app', () => {
     await deploy({});
     expect(await world.ask('shop', '/add')).toBe('1 orders');
     await world.run('restart', 'shop');
+    expect((await world.run('scale', 'shop', '2')).stderr).toContain('another instance would');
     expect(await deploy({})).toMatchObject({
       exitCode: 1,
       stderr: expect.stringContaining(keepLine),
