@@ -38,7 +38,7 @@ export const WORKLOAD_ERRORS = {
       'The health check succeeded, but the port belongs to a process outside the instance. The response says nothing about the instance, so the launch failed.',
   },
   MESH_ERR_INSTANCE_PORT_EXPOSED: {
-    hint: 'Make the app listen on 127.0.0.1 instead of 0.0.0.0 or ::, on each of its ports. Or run `apt-get install passt`, which lets the mesh close them.',
+    hint: 'Make the app listen on 127.0.0.1 instead of 0.0.0.0 or ::, on each of its ports. Or let the mesh close them: `mesh doctor` says what that needs, such as passt.',
     explain:
       "Other computers could connect to the app's own port, past HTTPS, the proxy's limits, edge.basicAuth and edge.allowFrom. The mesh could not give the instance its own network namespace, so it stopped the instance. An app without a password or allowed addresses may be public on a fixed `port` in mesh.json.",
   },

@@ -41,13 +41,14 @@ const ENTRIES_MAX = 5_000;
 const PACKAGES = /^(?:node_modules|\.?venv|vendor|__pycache__)$/;
 /** Tools and frameworks write these without the user's knowledge, and rebuild them. */
 const CACHES = [
-  /(?<![a-z])cache(?![a-z])/i,
+  /(?<![a-z])cache_*(?:$|\.(?:db3?|s3db|sqlite3?)(?:-\w+)?$)/i,
   /(?:^|\/)\.(?:astro|git|ipython|mozilla|next|npm|nuxt|nx|pki|pnpm-store|svelte-kit|turbo)(?:\/|$)/,
   /(?:^|\/)celerybeat-schedule/,
   // Nuxt Content loads it from the build at each start.
   /(?:^|\/)(?:server|content)\/contents\.sqlite/,
 ];
-const DATABASE = /(?:^|[./])(?:db3?|s3db|sqlite3?|database)$/i;
+const DATABASE =
+  /(?:^|[./])(?:db3?|s3db|sqlite3?|database)$|\.(?:db3?|s3db|sqlite3?)\.(?![cm]?[jt]sx?$|.*map$)\w+$/i;
 const RESCUES_KEPT = 10;
 /** A command's younger copies are kept, because one deployment makes a copy for each instance. */
 const RESCUE_AGE_MS_MIN = 3_600_000;
@@ -370,5 +371,5 @@ export function howToPersist(
   const persist = isInHome
     ? '"data": true, and open it in MESH_DATA_DIR'
     : `"data": true, "keep": ${JSON.stringify([...keep, ...paths])}`;
-  return `To persist it, set in mesh.json: ${persist}. If it may be deleted, set: "cache": ${JSON.stringify(paths)}`;
+  return `To persist it, set in mesh.json: ${persist}. If it may be deleted, set: "cache": ${JSON.stringify(paths)}. In apps.toml, write each as KEY = VALUE.`;
 }

@@ -1,5 +1,5 @@
 /** Recognizes the keys and the state that the mesh has written, so that they are never packed. */
-import { existsSync, lstatSync, type Dirent } from 'node:fs';
+import { existsSync, lstatSync, type Dirent, type Stats } from 'node:fs';
 import { join } from 'node:path';
 import { readStart } from './file-identity.ts';
 import { PRIVATE_KEY_MARK, keyInText } from './keys.fs.ts';
@@ -64,6 +64,9 @@ function isOwnDatabase(path: string): boolean {
 export const EXPORT_MARK = { text: 'MESH', offset: 4 };
 const GZIP = '\u001F\u008B';
 
+/** The file with the secrets of the built-in Coordinator's root certificates. */
+const ROOTS = /^\{\s*"version": ?1,\s*"roots": ?\[[^\]]*"secret"/;
+
 const SQLITE_COMPANION = /-(?:wal|shm)$/;
 /** Owner keys, seed shares, and the token with which `set-manifest` can fetch the shares again. */
 const OWNER_FILE =
@@ -76,10 +79,13 @@ export function isPrivateFile(path: string, signer?: string): boolean {
   if (head.startsWith(SQLITE) || SQLITE_COMPANION.test(path))
     return isOwnDatabase(path.replace(SQLITE_COMPANION, ''));
   if (head.startsWith(GZIP)) return head.startsWith(EXPORT_MARK.text, EXPORT_MARK.offset);
-  if (head.startsWith('{"format":"mesh-recording"')) return true;
+  if (head.startsWith('{"format":"mesh-recording"') || ROOTS.test(head)) return true;
   if (!head.includes('PRIVATE KEY-----')) return false;
   return head.includes(PRIVATE_KEY_MARK) || idOfKey(head) === signer;
 }
+
+/** The key that encrypts secrets is 32 random bytes, which leave no room for a mark. */
+const isSecretsKey = ({ size, mode }: Stats): boolean => size === 32 && (mode & 0o077) === 0;
 
 /**
  * Keys and exports that were written before 0.7.0 have no mark. An app's own files can look the same,
@@ -87,6 +93,7 @@ export function isPrivateFile(path: string, signer?: string): boolean {
  */
 export function looksPrivate(path: string): boolean {
   if (path.endsWith('-data.tar.gz')) return (lstatSync(path).mode & 0o077) === 0;
+  if (path.endsWith('/secrets')) return isSecretsKey(lstatSync(path));
   const isPair = path.endsWith('.key') && existsSync(path.replace(/key$/, 'pub'));
   return isPair && idOfKey(headOf(path)) !== null;
 }

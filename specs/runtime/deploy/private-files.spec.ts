@@ -17,6 +17,7 @@ import { createWorkerPool } from '../../../runtime/system/pool/worker-pool.pisci
 import { generateKey, readKey } from '../../../runtime/workload/spore/keys.fs.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
 import { put, scratch } from '../../support/scratch.ts';
+import { newRoot } from '../../../runtime/coordinator/built-in/roots.fs.ts';
 import { eventually } from '../../support/until.ts';
 
 const STATIC_SITE = join(import.meta.dirname, '../../../runtime/workload/static-site.cjs');
@@ -84,6 +85,10 @@ const PLANTS: Record<string, (folder: string) => unknown> = {
     await exportAppData(dir.file('home'), 'shop', join(folder, 'monday.tgz'));
     execFileSync('tar', ['-tzf', join(folder, 'monday.tgz')]);
   },
+  'a copy of the key that encrypts secrets': (folder) =>
+    fs.writeFileSync(join(folder, 'secrets'), MARK.padEnd(32).slice(0, 32), { mode: 0o600 }),
+  "a copy of a mesh's root secrets": (folder) =>
+    put(folder, { 'a.json': JSON.stringify({ version: 1, roots: [{ ...newRoot(), id: MARK }] }) }),
   'env files': (folder) => put(folder, { '.env': MARK, '.env.local': MARK }),
   "files that the project's .gitignore lists": (folder) =>
     put(folder, { 'account.json': MARK, 'dumps/users.sql': MARK }),
