@@ -8,12 +8,12 @@ type Variables = ProjectApp['env'];
 
 const BRACED = String.raw`(?<!\$)\$+(?=\{[A-Za-z_{])`;
 /** A dollar sign inside a word is more likely part of a password or a hash. */
-const NAME = String.raw`(?<![A-Za-z\d$])\$+(?=[A-Z_][A-Z\d_]+\b|[a-z]+_[a-z])`;
+const IN_CAPITALS = String.raw`(?<![A-Za-z\d$])\$+(?=[A-Z_][A-Z\d_]+\b)`;
 const WHOLE_VALUE = String.raw`^\$+(?=[A-Za-z_]\w*$|\(.*\)$)`;
 /** Addresses are expanded, and unescaped, when an instance starts. */
 const ADDRESS = String.raw`MESH_SERVICE_\w|\{MESH_SERVICE_\w+\}`;
 /** The dollar signs before a name. One is a reference, and more are an escape. `$$` elsewhere is text. */
-const DOLLARS = new RegExp(`(?:${BRACED}|${NAME}|${WHOLE_VALUE})(?!${ADDRESS})`, 'g');
+const DOLLARS = new RegExp(`(?:${BRACED}|${IN_CAPITALS}|${WHOLE_VALUE})(?!${ADDRESS})`, 'g');
 const KAMAL_REFERENCE = /<%=\s*ENV\b/;
 
 export const hasReference = (value: string): boolean =>
