@@ -106,7 +106,9 @@ it('lists its backups, and restores the one with a sparse file', NEEDS, async ()
     MESH_HOME: place('restored'),
     MESH_APPS_DIR: place('restored-apps'),
   });
-  await state.onVault('restore');
+  await expect(state.onVault('restore')).rejects.toThrow('is partial');
+  const { id } = state.kept('backups.json').find(({ isPartial }) => !isPartial);
+  await state.onVault('restore', '--id', id);
   await state.up();
   const { stdout } = await state.onVault('backup', 'ls');
   partialDeepStrictEqual(JSON.parse(stdout), state.kept('backups.json'));
