@@ -368,9 +368,10 @@ it(
   },
 );
 
+// servers.spec.ts also starts the stopped servers of earlier releases.
 it(
   'starts servers of 0.5.0 that were all stopped, although etcd has an old key',
-  NEEDS_SERVERS,
+  { ...NEEDS_SERVERS, ...NIGHTLY },
   async () => {
     await using lab = openLab(2);
     const [alpha, beta] = lab.machines;

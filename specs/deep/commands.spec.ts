@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { checkExample, checkSeeds } from '../simulation/commands/command.ts';
 import { needs } from '../support/needs.ts';
-import { repetitions } from '../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 import { partsOf } from '../support/seed-ranges.ts';
 
 const PINNED = [
@@ -83,26 +83,33 @@ describe('overlapping commands', needs('git'), () => {
     },
   );
 
-  it('let an import follow the volume after an earlier removal', async () => {
+  // commands/etcd.spec.ts checks the same rules on several servers, with generated histories.
+  it('let an import follow the volume after an earlier removal', NIGHTLY, async () => {
     const { exitCode, all } = await checkSeeds({ list: [92_145], modes: ['servers'] });
     expect(exitCode, all).toBe(0);
   });
 
-  it('keep their place while their server is cut off', async () => {
+  it('keep their place while their server is cut off', NIGHTLY, async () => {
     // A failed `apply` is undone, and a `run` succeeds.
     const { exitCode, all } = await checkSeeds({ list: [300_034, 300_019], modes: ['partition'] });
     expect(exitCode, all).toBe(0);
   });
 
-  it.each(['lost-import', 'lost-successor'])('do not rely on a dead server: %s', async (name) => {
-    const { exitCode, all } = await checkExample(name);
-    expect(exitCode, all).toBe(0);
-  });
+  it.each(repetitions(['lost-successor'], ['lost-import', 'lost-successor']))(
+    'do not rely on a dead server: %s',
+    async (name) => {
+      const { exitCode, all } = await checkExample(name);
+      expect(exitCode, all).toBe(0);
+    },
+  );
 
-  it.each(['lost-release', 'run-variables'])('explain themselves: %s', async (name) => {
-    const { exitCode, all } = await checkExample(name);
-    expect(exitCode, all).toBe(0);
-  });
+  it.each(repetitions(['run-variables'], ['lost-release', 'run-variables']))(
+    'explain themselves: %s',
+    async (name) => {
+      const { exitCode, all } = await checkExample(name);
+      expect(exitCode, all).toBe(0);
+    },
+  );
 
   it('leave a worker stopped that was stopped during a failed apply', async () => {
     const { exitCode, all } = await checkExample('stopped-worker');

@@ -13,7 +13,7 @@ import { launchBrowser, openPage } from '../support/browser.ts';
 import { ROOT, needsRegistry } from '../support/built-package.ts';
 import { runDocument } from '../support/docs/run-document.ts';
 import { needs } from '../support/needs.ts';
-import { repetitions } from '../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 import { minimalEnv } from '../support/run-folder.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { builtDist } from '../support/types/compile.ts';
@@ -171,25 +171,35 @@ describe('mycelium-actors', registry, () => {
     await run('jest', ['all.test'], { NODE_OPTIONS: '--experimental-vm-modules' });
   });
 
-  it('runs in a default ts-jest project, with the configuration in the manual', async () => {
-    const [lines] = /^extensionsToTreatAsEsm[^`]*/m.exec(manual);
-    put(project.path, {
-      'typed/package.json': '{}',
-      'typed/tsconfig.json':
-        '{ "compilerOptions": { "target": "es2016", "module": "commonjs", "esModuleInterop": true, "strict": true, "skipLibCheck": true } }',
-      'typed/jest.config.js': "module.exports = { preset: 'ts-jest' };",
-      'typed/older.config.js': `module.exports = { preset: 'ts-jest', ${lines} };`,
-      'typed/door.test.ts': TS_JEST_TESTS,
-    });
-    const jest = ['--experimental-vm-modules', 'node_modules/jest/bin/jest.js', '--no-cache', '-c'];
-    for (const [node, config] of [
-      [process.execPath, 'jest'],
-      [nodeOf(26), 'older'],
-    ])
-      expect((await run(node, [...jest, `typed/${config}.config.js`])).stderr).toContain(
-        '4 passed',
-      );
-  });
+  // The spec before this one also runs the library in Jest.
+  it(
+    'runs in a default ts-jest project, with the configuration in the manual',
+    NIGHTLY,
+    async () => {
+      const [lines] = /^extensionsToTreatAsEsm[^`]*/m.exec(manual);
+      put(project.path, {
+        'typed/package.json': '{}',
+        'typed/tsconfig.json':
+          '{ "compilerOptions": { "target": "es2016", "module": "commonjs", "esModuleInterop": true, "strict": true, "skipLibCheck": true } }',
+        'typed/jest.config.js': "module.exports = { preset: 'ts-jest' };",
+        'typed/older.config.js': `module.exports = { preset: 'ts-jest', ${lines} };`,
+        'typed/door.test.ts': TS_JEST_TESTS,
+      });
+      const jest = [
+        '--experimental-vm-modules',
+        'node_modules/jest/bin/jest.js',
+        '--no-cache',
+        '-c',
+      ];
+      for (const [node, config] of [
+        [process.execPath, 'jest'],
+        [nodeOf(26), 'older'],
+      ])
+        expect((await run(node, [...jest, `typed/${config}.config.js`])).stderr).toContain(
+          '4 passed',
+        );
+    },
+  );
 
   it('adds no more to a browser bundle than the manual states', async () => {
     put(project.path, { 'size.js': "export { startTree } from 'mycelium-actors';" });
