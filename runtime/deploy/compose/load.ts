@@ -51,6 +51,8 @@ interface Loading extends Omit<Compose, 'name' | 'isNamedByFolder'> {
   readonly files: Map<string, string>;
   readonly secretValues: Map<string, string | undefined>;
   readonly envFiles: Set<string>;
+  /** The variables whose values the project file shows anyway, such as an image's tag. */
+  readonly shown: Set<string>;
   readonly count: (bytes: number, kind?: 'read' | 'added') => void;
 }
 
@@ -91,6 +93,7 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
     hidden: new Hidden(),
     secretValues: new Map(),
     envFiles: new Set(),
+    shown: new Set(['COMPOSE_PROJECT_NAME']),
     notes: [],
     unconverted: [],
     count: (more, kind = 'read') => assertLimit(file, (bytes[kind] += more), BYTES_MAX, 'bytes'),
@@ -311,7 +314,7 @@ function resolveReference(
   loading.count(value?.length ?? 0, 'added');
   const hides = MAY_BE_SECRET.test(place);
   if (value !== undefined) {
-    const isSecret = isExternal ? name !== 'COMPOSE_PROJECT_NAME' : looksSecret(name, value);
+    const isSecret = isExternal ? !loading.shown.has(name) : looksSecret(name, value);
     return hides && isSecret && value !== '' ? loading.hidden.hide(reference) : value;
   }
   // A secret can be set later, but a label cannot.
@@ -335,6 +338,9 @@ function serviceIn(loading: Loading, document: Layer, name: string, context: Fil
   const written = Object.hasOwn(services, name) ? (services[name] ?? {}) : undefined;
   if (!isRecord(written)) throw composeError(context.file, `services.${name}: must be a service`);
   loading.count(JSON.stringify(written).length / 4, 'added');
+  const image = typeof written['image'] === 'string' ? written['image'] : '';
+  for (const [, variable = ''] of image.matchAll(/\$\{?(\w+)(?!\w|:?\+)/g))
+    loading.shown.add(variable);
   const { extends: parent, ...own } = withValues(loading, written, context, ['services', name]);
   const service = longForm(loading, own, context);
   const from = new Keys({ extends: parent }, context.file, name).take('extends', extendsSchema);

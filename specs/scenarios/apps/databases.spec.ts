@@ -78,37 +78,45 @@ describe('mesh db add', () => {
     },
   );
 
-  it('leaves nothing behind when it fails, and never takes over data', ALL_TOOLS, async () => {
-    await using world = await commandWorld();
-    const { control } = world.mesh();
-    await Promise.all([keyValueImage(world.file('redis')), buildImage(world.file('other'))]);
-    await world.deploy('shop', CLIENT);
-    const add = 'db add redis --for shop --image redis';
-    for (const [line, code] of [
-      ['db add postgres --for shop --image other', CONFLICT],
-      ['db add redis --for blog --name shop --image redis', CONFLICT],
-      ['db add redis --for shop --image other', 'MESH_ERR_CLI_DEPLOYMENT_FAILED'],
-      [`${add} --variable BREAKS`, 'MESH_ERR_CLI_DEPLOYMENT_REVERTED'],
-    ]) {
-      expect(await world.errorOf(line), line).toBe(code);
-      expect(await world.names()).toEqual(['shop']);
-      for (const app of ['shop', 'shop-redis'])
-        expect(await control.settings(app)).toEqual({ env: {}, secrets: [] });
-      expect((await control.describeData('shop-redis')).entries).toEqual([]);
-    }
-    const lock = tryLock(world.file('.mesh/db-add.lock'));
-    expect(await world.errorOf(add)).toBe(CONFLICT);
-    lock.release();
-    await world.ok(add);
-    expect(JSON.parse(await world.ok(`${add} --json`)).changed).toBe(false);
-    await world.ok('rm shop-redis');
-    expect(await world.errorOf(`${add} --variable OTHER`)).toBe(CONFLICT);
-    expect((await control.describeData('shop-redis')).entries).toHaveLength(1);
+  it(
+    'leaves nothing behind when it fails, and takes over only its own data',
+    ALL_TOOLS,
+    async () => {
+      await using world = await commandWorld();
+      const { control } = world.mesh();
+      await Promise.all([keyValueImage(world.file('redis')), buildImage(world.file('other'))]);
+      await world.deploy('shop', CLIENT);
+      const add = 'db add redis --for shop --image redis';
+      for (const [line, code] of [
+        ['db add postgres --for shop --image other', CONFLICT],
+        ['db add redis --for blog --name shop --image redis', CONFLICT],
+        ['db add redis --for shop --image other', 'MESH_ERR_CLI_DEPLOYMENT_FAILED'],
+        [`${add} --variable BREAKS`, 'MESH_ERR_CLI_DEPLOYMENT_REVERTED'],
+      ]) {
+        expect(await world.errorOf(line), line).toBe(code);
+        expect(await world.names()).toEqual(['shop']);
+        for (const app of ['shop', 'shop-redis'])
+          expect(await control.settings(app)).toEqual({ env: {}, secrets: [] });
+        expect((await control.describeData('shop-redis')).entries).toEqual([]);
+      }
+      const lock = tryLock(world.file('.mesh/db-add.lock'));
+      expect(await world.errorOf(add)).toBe(CONFLICT);
+      lock.release();
+      await world.ok(add);
+      expect(JSON.parse(await world.ok(`${add} --json`)).changed).toBe(false);
+      await world.ok('rm shop-redis');
+      // The volume has kept its password, so the database comes back with its data.
+      expect(JSON.parse(await world.ok(`${add} --json`)).changed).toBe(true);
+      const { port, password } = new URL(await world.ask('shop'));
+      const env = { REDISCLI_AUTH: password };
+      expect((await execa('redis-cli', ['-p', port, 'ping'], { env })).stdout).toBe('PONG');
+      expect((await control.describeData('shop-redis')).entries).toHaveLength(1);
 
-    const late = 'db add redis --for blog --image redis --timeout 1'.split(' ');
-    const { stderr } = await mesh(late, { cwd: world.file('.') });
-    expect(stderr).toContain('blog-redis was not ready yet, and was not added.');
-  });
+      const late = 'db add redis --for blog --image redis --timeout 1'.split(' ');
+      const { stderr } = await mesh(late, { cwd: world.file('.') });
+      expect(stderr).toContain('blog-redis was not ready yet, and was not added.');
+    },
+  );
 
   it(
     'works with --host, as do the secrets of a compose file',
@@ -133,7 +141,8 @@ describe('mesh db add', () => {
       for (const name of ['', 'office']) {
         put(server.laptop, { '.env': `COMPOSE_PROJECT_NAME=${name}` });
         put(server.laptop, { 'apps.toml': await type('convert', 'compose.yaml') });
-        expect(await type('apply')).toContain(name ? 'shop: join project office' : 'shop: new');
+        const said = await type('apply', ...(name ? ['--adopt'] : []));
+        expect(said).toContain(name ? 'shop: join project office' : 'shop: new');
       }
       expect(await (await fetch(`${server.edgeUrl}/shop/`)).text()).toMatch(
         /^redis:\/\/default:\w{48}@127\.0\.0\.1:\d+\/1$/,

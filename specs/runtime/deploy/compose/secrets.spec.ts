@@ -101,7 +101,7 @@ describe('draftProject', () => {
     const service = {
       image: 'a:${TAG}',
       user: '${ID}',
-      environment: ['MODE=${NONE:-live}', 'PORT=${INNER}'],
+      environment: ['MODE=${NONE:-live}', 'PORT=${INNER}', 'VERSION=v${TAG}'],
       ports: ['${OUTER}:${INNER}'],
       volumes: ['${DATA}:/data'],
       healthcheck: { test: 'true', interval: '${EVERY}' },
@@ -112,7 +112,7 @@ describe('draftProject', () => {
     expect(app).toMatchObject({
       source: 'docker://a:7',
       user: '9',
-      env: { MODE: 'live' },
+      env: { MODE: 'live', VERSION: 'v7' },
       port: 3_000,
       volumes: ['/data'],
       health: { intervalMs: 5_000 },
