@@ -73,7 +73,7 @@ export async function publishProject(
   return published;
 }
 
-/** Of the apps that share a folder, one must run the `release:` line of its Procfile. */
+/** One of the apps that share a folder must run the `release:` line of its Procfile. */
 function withUnrunRelease({ app, path, start }: Source, all: readonly Source[], file: string) {
   if (start === undefined || !statSync(path).isDirectory()) return start;
   const releases = all.filter((one) => one.path === path).map((one) => one.start?.manifest.release);

@@ -376,7 +376,7 @@ const mapValues = (map: unknown, change: (name: string, value: unknown) => unkno
     ? Object.fromEntries(Object.entries(map).map(([name, value]) => [name, change(name, value)]))
     : map;
 
-/** Of the labels that reach a project file, these can hold a secret: password hashes, and a path that nobody can guess. */
+/** The converted labels that can hold a secret: password hashes, and a path that nobody can guess. */
 const SECRET_LABEL = /\.basicauth\.users$/i;
 const SECRET_PATH = /(PathPrefix\([^()]*\))/;
 
