@@ -12,8 +12,13 @@ const IN_CAPITALS = String.raw`(?<![A-Za-z\d$])\$+(?=[A-Z_][A-Z\d_]+\b)`;
 const WHOLE_VALUE = String.raw`^\$+(?=[A-Za-z_]\w*$|\(.*\)$)`;
 /** Addresses are expanded, and unescaped, when an instance starts. */
 const ADDRESS = String.raw`MESH_SERVICE_\w|\{MESH_SERVICE_\w+\}`;
+/** The dynamic linker expands this, as in `LD_PRELOAD=/usr/$LIB/libjemalloc.so`. */
+const LINKER_TOKEN = String.raw`(?<=/\$+)LIB/`;
 /** The dollar signs before a name. One is a reference, and more are an escape. `$$` elsewhere is text. */
-const DOLLARS = new RegExp(`(?:${BRACED}|${IN_CAPITALS}|${WHOLE_VALUE})(?!${ADDRESS})`, 'g');
+const DOLLARS = new RegExp(
+  `(?:${BRACED}|${IN_CAPITALS}|${WHOLE_VALUE})(?!${ADDRESS}|${LINKER_TOKEN})`,
+  'g',
+);
 const KAMAL_REFERENCE = /<%=\s*ENV\b/;
 
 export const hasReference = (value: string): boolean =>

@@ -48,6 +48,7 @@ it.each([
   '$argon2id$v=19$m=1',
   'costs $5 or $$',
   '$remote_addr $status',
+  '/usr/$LIB/libjemalloc.so',
   'http://${MESH_SERVICE_DB}/$MESH_SERVICE_DB/$$MESH_SERVICE_DB/$${MESH_SERVICE_DB}',
 ])('a project file passes on %s as it is', (KEY) => {
   expect([read({ env: { KEY } }), escapeVariables({ KEY }).KEY]).toEqual([KEY, KEY]);
