@@ -2,26 +2,20 @@
  * Records trees for the inspector: the newest log rows, one row per actor, and each actor's recent
  * steps. The cost per event is constant, and a context is only serialized when it is viewed.
  */
-import type { AnyMachineSnapshot, EventObject } from 'xstate';
-import { lastRunOf } from '../../../../machines/kernel/last-run.ts';
-import { causeOf, type ErrorCause } from '../../../../machines/kernel/coded-error.ts';
-import { SECRET } from '../../../../machines/kernel/secrets.ts';
+import type { AnyMachineSnapshot } from 'xstate';
+import { causeOf } from '../../../../machines/kernel/coded-error.ts';
 import type { SupervisorReport, Tree, TreeInspection } from '../../../../supervisor/index.ts';
 import { SKIPPED, type Throttle } from '../../../../supervisor/inspection/inspection.ts';
 import type {
   ActorDetails,
   ActorRow,
   Crash,
-  Json,
   LogKind,
   LogRow,
   MachineRow,
   Step,
-  Accepted,
 } from '../ui/wire.types.ts';
-import { guardOf } from '../../charts/chart.ts';
 import { crashSiteOf } from '../../threads/wire.ts';
-import { isInternal } from '../ui/tree-rows.ts';
 import {
   ActorTable,
   endedRowOf,
@@ -32,20 +26,20 @@ import {
   type RecordedStep,
   type OpenRow,
 } from './actor-table.ts';
-import { callLines } from './call-lines.ts';
 import { budgetOf } from './budget.ts';
-import { LOG_ROWS_MAX, Ring, STEPS_MAX, UNWATCHED_STEPS_MAX } from './ring.ts';
+import { STEPS_MAX, UNWATCHED_STEPS_MAX } from './ring.ts';
 import {
   activeOf,
   machineRows,
   refusalOf,
-  takenIds,
   threadShowOf,
   type ChartRegistry,
-  type KnownChart,
 } from './chart-registry.ts';
-import { isHiddenField, payloadOf, shown } from './redact.ts';
-import { recordExit, supervisorDetails } from './supervision.ts';
+import { contextOf, detailOf, detailsOf, shownStep, stepOf } from './details.ts';
+import { crashOf, reasonOf } from './error-text.ts';
+import { Log } from './log.ts';
+import { shown } from './redact.ts';
+import { recordExit } from './supervision.ts';
 import { Trees } from './trees.ts';
 
 /** The changes since the previous delta. */
@@ -68,8 +62,6 @@ const KIND_OF: Readonly<Record<Moved['type'], LogKind>> = {
   'actor.stopped': 'stop',
 };
 
-/** The most timers shown per actor, soonest first. */
-const TIMERS_MAX = 20;
 /** The most supervisor reports that can wait to be written to the log. */
 const REPORTED_MAX = 100;
 /** The most crashes that can wait for their inspection entry, which may have been lost. */
@@ -172,60 +164,22 @@ export class Recorder {
     if (actor === undefined || (actor.crashes && actor.hasExited)) return undefined;
     // A keyed actor leaves the tree between two incarnations.
     const previous = actor.previous ?? this.#table.ended.find(path)?.[0];
-    return this.#details(path, { ...actor, previous });
+    return detailsOf(this.#trees, this.#table, path, { ...actor, previous });
   }
 
   crashedDetailsOf(path: string): ActorDetails | undefined {
     const actor = this.#table.get(path);
-    return actor?.status === 'crashed' ? this.#details(path, actor) : undefined;
+    return actor?.status === 'crashed'
+      ? detailsOf(this.#trees, this.#table, path, actor)
+      : undefined;
   }
 
   /** Returns the details of an ended actor by its key, or of the newest one that had this path. */
   endedDetailsOf(path: string): ActorDetails | undefined {
     const found = this.#table.ended.find(path);
-    return found && { ...this.#details(path, found[1]), ended: endedRowOf(found) };
-  }
-
-  #details(path: string, actor: Actor): ActorDetails {
-    const { snapshot, chart, incarnation, status, steps, timed, lastError, previous } = actor;
-    // Of a crash before the recorder started, the tree remembers only the error.
-    const crash = actor.crash ?? (lastError && crashOf(lastError.atMs, lastError, lastError.stack));
-    const timers = (timed?.timers?.() ?? [])
-      .filter(({ dueAtMs }) => Number.isFinite(dueAtMs))
-      .toSorted((a, b) => a.dueAtMs - b.dueAtMs)
-      .slice(0, TIMERS_MAX)
-      .map(({ event: { type }, dueAtMs }) => ({ event: chart?.names.get(type) ?? type, dueAtMs }));
-    const shownSteps = steps.map((step) => (step.shown ??= shownStep(step, chart)));
-    const calls = callLines(snapshot, actor.src);
-    const lastRunAtMs = lastRunOf(snapshot);
-    const supervisor = supervisorDetails(this.#trees, this.#table, path, reasonOf);
-    return {
-      path,
-      incarnation,
-      status,
-      ...factsOf(snapshot, chart),
-      ...(actor.hasExited && { accepts: [] }),
-      ...(snapshot?.output !== undefined &&
-        !isInternal(actor.path) && { output: outputOf(snapshot.output, actor) }),
-      ...(crash && { crash }),
-      ...(actor.kind === 'own' &&
-        chart &&
-        !actor.hasExited && { childPath: this.#childPathOf(actor.path) }),
-      ...(previous !== undefined && { previous }),
-      steps: shownSteps,
-      timers,
-      ...(calls.length > 0 && { calls }),
-      ...(supervisor && { supervisor }),
-      ...(typeof lastRunAtMs === 'number' && { lastRunAtMs }),
-      ...(lastError && { lastError: { atMs: lastError.atMs, message: reasonOf(lastError) } }),
-    };
-  }
-
-  #childPathOf(path: string): string {
-    let top = path;
-    while (top.includes('/') && (this.#table.get(top)?.kind ?? 'own') === 'own')
-      top = parentOf(top) as string;
-    return `${top}/${path.slice(top.length)}`;
+    return (
+      found && { ...detailsOf(this.#trees, this.#table, path, found[1]), ended: endedRowOf(found) }
+    );
   }
 
   /** Returns the internal record of every actor. */
@@ -433,7 +387,7 @@ export class Recorder {
       const row = { atMs, kind, path, text: type, name: type.replace('_', ' '), detail, ...more };
       if (this.#reported.push(row) > REPORTED_MAX) this.#writeReported();
     };
-    recordExit(this.#trees, this.#table, report, reasonOf);
+    recordExit(this.#trees, this.#table, report);
     if (type === 'crash' || type === 'start_error') {
       const reason = type === 'crash' ? report.reason : { type, cause: report.cause };
       const text = `${type}: ${JSON.stringify(shown(reason)).slice(0, 200)}`;
@@ -457,170 +411,13 @@ export class Recorder {
   }
 }
 
-/** Keeps only the frames of the stack, because its first lines repeat the message unredacted. */
-function crashOf(atMs: number, error: ErrorCause, stack = ''): Crash {
-  // A linked clone is not in node_modules, but its frames are not the user's either.
-  const own = new URL('../../../../supervisor/', import.meta.url).href;
-  const lines = stack.replaceAll(own, 'supervisor/').split('\n');
-  const frames = lines.flatMap((text) => /^\s+at (.+)/.exec(text)?.[1] ?? []);
-  return { atMs, message: reasonOf(error), frames: shown(frames) as string[] };
-}
-
-/** The whole result of an actor with a name such as `fetchToken` is a secret. */
-const outputOf = (output: unknown, { path, src = '' }: Actor): Json =>
-  isHiddenField(`${src} ${idOf(path)}`, output) ? SECRET : shown(output);
-
-/** Joins the messages of an error and its causes, without duplicates. */
-function reasonOf(error: ErrorCause): string {
-  let text = '';
-  for (let at: ErrorCause | undefined = error; at; at = 'cause' in at ? at.cause : undefined)
-    if (!text.includes(at.message.replace(/\.$/, ''))) text += ` ${at.message}`;
-  return shown(text.trim()) as string;
-}
-
-/**
- * Formats an event's payload. A promise's result is shown only once, in its parent's event. For the
- * mesh's internal actors, only errors are shown, because their events carry keys and private
- * messages.
- */
-function detailOf(path: string, event: EventObject, name: string | undefined): string {
-  if (event.type.startsWith('xstate.error.')) return payloadOf(event);
-  if (!hasData(event) || /^xstate\.(promise|observable|init)/.test(event.type)) return '';
-  return isInternal(path) ? '' : payloadOf(event, name);
-}
-
 const gapText = (lost: number): string => (lost ? `${lost} entries` : 'steps skipped: no viewer');
-
-function hasData(event: EventObject): boolean {
-  for (const key in event) if (key !== 'type') return true;
-  return false;
-}
 
 const isIgnored = (step: RecordedStep | undefined): boolean =>
   step?.seen.transitions?.length === 0 &&
   !['xstate.init', SKIPPED.type].includes(step.seen.event.type);
 
-const contextOf = (snapshot: unknown): unknown =>
-  (snapshot as Partial<AnyMachineSnapshot> | undefined)?.context;
-
-/** Extracts an actor's details from its snapshot. */
-export function factsOf(snapshot: unknown, chart: KnownChart | undefined) {
-  const machine = snapshot as AnyMachineSnapshot | undefined;
-  const active = activeOf(snapshot);
-  return {
-    machine: chart?.key ?? null,
-    active,
-    tags: machine?.tags instanceof Set ? [...machine.tags] : [],
-    accepts: chart && machine ? acceptedBy(machine, chart, active) : [],
-    context: shown(machine?.context ?? null),
-  };
-}
-
-function shownStep(recorded: RecordedStep, chart: KnownChart | undefined): Step {
-  const { path, event, snapshot } = recorded.seen;
-  const step = stepOf(recorded);
-  const name = chart?.names.get(step.event);
-  // The payload of an event handled in a thread is not available here.
-  const detail = step.event === event.type ? detailOf(path, event, name) : '';
-  return {
-    ...step,
-    ...(name && { name }),
-    ...(detail && { detail }),
-    context: shown(contextOf(snapshot) ?? null),
-  };
-}
-
 const line = (
   { atMs, path }: { readonly atMs: number; readonly path: string },
   kind: LogKind,
 ): Omit<LogRow, 'text' | 'seq'> => ({ atMs, kind, path });
-
-function stepOf({ seen, seq, refusedBy }: RecordedStep): Omit<Step, 'context'> {
-  const { atMs, event, snapshot, transitions } = seen;
-  const shown = transitions === undefined ? threadShowOf(snapshot) : undefined;
-  const step = {
-    seq,
-    atMs,
-    event: shown?.event ?? event.type,
-    active: activeOf(snapshot),
-    taken: shown?.taken ?? takenIds(transitions ?? []),
-  };
-  return refusedBy === undefined ? step : { ...step, refusedBy };
-}
-
-/** Users cannot send XState's built-in events or wildcards. */
-const isSendable = (event: string): boolean => event !== '' && !/^xstate\.|\*$/.test(event);
-
-function acceptedBy(
-  snapshot: AnyMachineSnapshot,
-  { transitions }: KnownChart,
-  active: readonly string[],
-): Accepted[] {
-  const guards = new Map<string, string | undefined>();
-  for (const state of ['', ...active])
-    for (const one of transitions.get(state) ?? [])
-      if (isSendable(one.event) && guards.get(one.event) === undefined)
-        guards.set(one.event, guardOf(one));
-  return [...guards].map(([event, guard]) => {
-    const verdict = canTake(snapshot, { type: event });
-    const isEnabled = verdict !== 'no';
-    return verdict === 'yes' || guard === undefined
-      ? { event, isEnabled }
-      : { event, isEnabled, guard };
-  });
-}
-
-function canTake(snapshot: AnyMachineSnapshot, event: EventObject): 'yes' | 'no' | 'needs_data' {
-  let readsData = false;
-  const watched = new Proxy(event, {
-    get: (_, key) => ((readsData ||= key !== 'type'), Reflect.get(event, key)),
-    has: (_, key) => ((readsData ||= key !== 'type'), key in event),
-  });
-
-  try {
-    if (snapshot.can(watched)) return 'yes';
-    return readsData ? 'needs_data' : 'no';
-  } catch {
-    // A guard that reads the payload throws if there is none.
-    return 'needs_data';
-  }
-}
-
-/** A bounded log that tracks which rows have not been sent yet. */
-class Log {
-  readonly #rows = new Ring<LogRow>(LOG_ROWS_MAX);
-  #seq = 0;
-  #sentSeq = 0;
-
-  get hasFresh(): boolean {
-    return this.#seq > this.#sentSeq;
-  }
-
-  /** The sequence number of the newest row. */
-  get seq(): number {
-    return this.#seq;
-  }
-
-  /** Appends a row. Its state and guard can be filled in while `isOpen` returns true. */
-  write(row: Omit<LogRow, 'seq'>): OpenRow {
-    // The row is numbered in place, because a copy would be made for every event.
-    const numbered = row as OpenRow;
-    numbered.seq = ++this.#seq;
-    this.#rows.push(numbered);
-    return numbered;
-  }
-
-  isOpen({ seq }: LogRow): boolean {
-    return seq > this.#sentSeq;
-  }
-
-  all(): LogRow[] {
-    return this.#rows.toArray();
-  }
-
-  takeFresh(): LogRow[] {
-    const fresh = this.#rows.newest(this.#seq - this.#sentSeq);
-    this.#sentSeq = this.#seq;
-    return fresh;
-  }
-}

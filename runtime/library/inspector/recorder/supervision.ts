@@ -1,8 +1,8 @@
 /** Collects the data for a supervisor's view: its flags, and why its children were restarted. */
 import type { SupervisorReport } from '../../../../supervisor/index.ts';
-import type { ErrorCause } from '../../../../machines/kernel/coded-error.ts';
 import type { ChildExit, SupervisorDetails } from '../ui/wire.types.ts';
 import { parentOf, type ActorTable } from './actor-table.ts';
+import { reasonOf } from './error-text.ts';
 import type { Trees } from './trees.ts';
 
 /** The exits that are kept per supervisor. */
@@ -10,15 +10,8 @@ const EXITS_MAX = 50;
 /** The children whose restart type is reported. The view draws no more than these. */
 const CHILDREN_MAX = 50;
 
-type Describe = (error: ErrorCause) => string;
-
 /** Adds a report to the history of the child's supervisor. */
-export function recordExit(
-  trees: Trees,
-  table: ActorTable,
-  report: SupervisorReport,
-  describe: Describe,
-): void {
+export function recordExit(trees: Trees, table: ActorTable, report: SupervisorReport): void {
   const { type, path, atMs } = report;
   if (type === 'start' || type === 'shutdown') return;
   const supervisor = table.get((type === 'intensity' ? path : parentOf(path)) ?? '');
@@ -36,9 +29,9 @@ export function recordExit(
   };
   if (type === 'crash' || (type === 'exit' && report.willRestart)) {
     const { cause, type: kind } = report.reason;
-    const reason = cause ? describe(cause) : `Exited with reason "${kind}".`;
+    const reason = cause ? reasonOf(cause) : `Exited with reason "${kind}".`;
     add(reason, report.willRestart ? 'restarting' : 'stopped');
-  } else if (type === 'start_error') add(describe(report.cause), 'start_failed');
+  } else if (type === 'start_error') add(reasonOf(report.cause), 'start_failed');
   else if (type === 'intensity') settle(report.child, 'gave_up');
   else if (type === 'restart_limit') settle(path, 'stopped');
   else if (type === 'set_aside') settle(path, 'suspended');
@@ -55,7 +48,6 @@ export function supervisorDetails(
   trees: Trees,
   table: ActorTable,
   supervisor: string,
-  describe: Describe,
 ): SupervisorDetails | undefined {
   const info = trees.supervisor(supervisor)?.info();
   if (info === undefined) return undefined;
@@ -67,7 +59,7 @@ export function supervisorDetails(
   const earlier = children.flatMap(({ id, restarts }): ChildExit[] => {
     const path = `${supervisor}/${id}`;
     const error = restarts > 0 && !known.has(path) ? table.get(path)?.lastError : undefined;
-    return error ? [{ path, atMs: error.atMs, reason: describe(error), outcome: 'restarted' }] : [];
+    return error ? [{ path, atMs: error.atMs, reason: reasonOf(error), outcome: 'restarted' }] : [];
   });
   return {
     strategy,

@@ -9,7 +9,8 @@ import type { Cluster, KeyedActorView, LetterView, Tree } from '../../../../supe
 import { newActor, rowOf } from '../recorder/actor-table.ts';
 import { callLines } from '../recorder/call-lines.ts';
 import { machineOfSnapshot } from '../recorder/chart-registry.ts';
-import { factsOf, type Recorder } from '../recorder/recorder.ts';
+import { factsOf } from '../recorder/details.ts';
+import type { Recorder } from '../recorder/recorder.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
 import type { ClusterView, MessageLine, ClusterPage } from '../ui/views.types.ts';
 import type { ActorDetails, ActorRow, MachineRow } from '../ui/wire.types.ts';
