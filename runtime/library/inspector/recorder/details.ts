@@ -5,7 +5,14 @@ import { SECRET } from '../../../../machines/kernel/secrets.ts';
 import { isInternal } from '../ui/tree-rows.ts';
 import type { ActorDetails, Json, Step } from '../ui/wire.types.ts';
 import { acceptedBy } from './accepted.ts';
-import { idOf, parentOf, type Actor, type ActorTable, type RecordedStep } from './actor-table.ts';
+import {
+  endedRowOf,
+  idOf,
+  parentOf,
+  type Actor,
+  type ActorTable,
+  type RecordedStep,
+} from './actor-table.ts';
 import { callLines } from './call-lines.ts';
 import { activeOf, takenIds, threadShowOf, type KnownChart } from './chart-registry.ts';
 import { crashOf, reasonOf } from './error-text.ts';
@@ -16,43 +23,66 @@ import type { Trees } from './trees.ts';
 /** The most timers shown per actor, soonest first. */
 const TIMERS_MAX = 20;
 
-export function detailsOf(
+export const detailsOf = (
   trees: Trees,
   table: ActorTable,
   path: string,
   actor: Actor,
-): ActorDetails {
-  const { snapshot, chart, incarnation, status, steps, timed, lastError, previous } = actor;
-  // Of a crash before the recorder started, the tree remembers only the error.
-  const crash = actor.crash ?? (lastError && crashOf(lastError.atMs, lastError, lastError.stack));
-  const timers = (timed?.timers?.() ?? [])
-    .filter(({ dueAtMs }) => Number.isFinite(dueAtMs))
-    .toSorted((a, b) => a.dueAtMs - b.dueAtMs)
-    .slice(0, TIMERS_MAX)
-    .map(({ event: { type }, dueAtMs }) => ({ event: chart?.names.get(type) ?? type, dueAtMs }));
-  const shownSteps = steps.map((step) => (step.shown ??= shownStep(step, chart)));
+): ActorDetails => hold(trees, table, path, actor)();
+
+/** The details of all actors at one time, by path or key. They are converted when they are viewed. */
+export type HeldDetails = ReadonlyMap<string, () => ActorDetails>;
+
+export function holdAll(trees: Trees, table: ActorTable): HeldDetails {
+  const held = new Map<string, () => ActorDetails>();
+  for (const [key, actor] of table.ended.all()) {
+    const [read, ended] = [hold(trees, table, key, actor), endedRowOf([key, actor])];
+    // A keyed actor may have run in another process since it ended here.
+    for (const path of table.isKeyed(actor.path) ? [key] : [key, actor.path])
+      held.set(path, () => ({ ...read(), path, ended }));
+  }
+  for (const actor of table.all()) held.set(actor.path, hold(trees, table, actor.path, actor));
+  return held;
+}
+
+/** Copies what may change later. Snapshots are immutable, so they are kept by reference. */
+function hold(trees: Trees, table: ActorTable, path: string, live: Actor): () => ActorDetails {
+  const actor = { ...live, steps: [...live.steps], timed: undefined };
+  const { snapshot, chart, incarnation, status, steps, lastError, previous } = actor;
+  const pending = live.timed?.timers?.() ?? [];
   const calls = callLines(snapshot, actor.src);
-  const lastRunAtMs = lastRunOf(snapshot);
   const supervisor = supervisorDetails(trees, table, path);
-  return {
-    path,
-    incarnation,
-    status,
-    ...factsOf(snapshot, chart),
-    ...(actor.hasExited && { accepts: [] }),
-    ...(snapshot?.output !== undefined &&
-      !isInternal(actor.path) && { output: outputOf(snapshot.output, actor) }),
-    ...(crash && { crash }),
-    ...(actor.kind === 'own' &&
-      chart &&
-      !actor.hasExited && { childPath: childPathOf(table, actor.path) }),
-    ...(previous !== undefined && { previous }),
-    steps: shownSteps,
-    timers,
-    ...(calls.length > 0 && { calls }),
-    ...(supervisor && { supervisor }),
-    ...(typeof lastRunAtMs === 'number' && { lastRunAtMs }),
-    ...(lastError && { lastError: { atMs: lastError.atMs, message: reasonOf(lastError) } }),
+  const exits = supervisor?.exits.map((exit) => ({ ...exit })) ?? [];
+  const childPath =
+    actor.kind === 'own' && chart && !actor.hasExited && childPathOf(table, actor.path);
+
+  return () => {
+    // Of a crash before the recorder started, the tree remembers only the error.
+    const crash = actor.crash ?? (lastError && crashOf(lastError.atMs, lastError, lastError.stack));
+    const timers = pending
+      .filter(({ dueAtMs }) => Number.isFinite(dueAtMs))
+      .toSorted((a, b) => a.dueAtMs - b.dueAtMs)
+      .slice(0, TIMERS_MAX)
+      .map(({ event: { type }, dueAtMs }) => ({ event: chart?.names.get(type) ?? type, dueAtMs }));
+    const lastRunAtMs = lastRunOf(snapshot);
+    return {
+      path,
+      incarnation,
+      status,
+      ...factsOf(snapshot, chart),
+      ...(actor.hasExited && { accepts: [] }),
+      ...(snapshot?.output !== undefined &&
+        !isInternal(actor.path) && { output: outputOf(snapshot.output, actor) }),
+      ...(crash && { crash }),
+      ...(childPath && { childPath }),
+      ...(previous !== undefined && { previous }),
+      steps: steps.map((step) => (step.shown ??= shownStep(step, chart))),
+      timers,
+      ...(calls.length > 0 && { calls }),
+      ...(supervisor && { supervisor: { ...supervisor, exits } }),
+      ...(typeof lastRunAtMs === 'number' && { lastRunAtMs }),
+      ...(lastError && { lastError: { atMs: lastError.atMs, message: reasonOf(lastError) } }),
+    };
   };
 }
 
