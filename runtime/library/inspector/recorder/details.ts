@@ -23,6 +23,9 @@ import type { Trees } from './trees.ts';
 /** The most timers shown per actor, soonest first. */
 const TIMERS_MAX = 20;
 
+/** Marks the state in which the recorder found a machine that was already running. */
+export const FIRST_SEEN = { type: '(first seen)' };
+
 export const detailsOf = (
   trees: Trees,
   table: ActorTable,
@@ -64,6 +67,8 @@ function hold(trees: Trees, table: ActorTable, path: string, live: Actor): () =>
       .toSorted((a, b) => a.dueAtMs - b.dueAtMs)
       .slice(0, TIMERS_MAX)
       .map(({ event: { type }, dueAtMs }) => ({ event: chart?.names.get(type) ?? type, dueAtMs }));
+    const all = steps.map((step) => (step.shown ??= shownStep(step, chart)));
+    const firstSeen = steps[0]?.seen.event === FIRST_SEEN ? all.shift() : undefined;
     const lastRunAtMs = lastRunOf(snapshot);
     return {
       path,
@@ -76,7 +81,8 @@ function hold(trees: Trees, table: ActorTable, path: string, live: Actor): () =>
       ...(crash && { crash }),
       ...(childPath && { childPath }),
       ...(previous !== undefined && { previous }),
-      steps: steps.map((step) => (step.shown ??= shownStep(step, chart))),
+      ...(firstSeen && { firstSeen }),
+      steps: all,
       timers,
       ...(calls.length > 0 && { calls }),
       ...(supervisor && { supervisor: { ...supervisor, exits } }),

@@ -150,6 +150,8 @@ export interface ActorDetails {
   readonly tags: readonly string[];
   readonly accepts: readonly Accepted[];
   readonly context: Json;
+  /** The state before `steps`, if the actor was already running when the recorder started. */
+  readonly firstSeen?: Step;
   /** The most recent steps, oldest first. More are kept while the actor is watched. */
   readonly steps: readonly Step[];
   /**
