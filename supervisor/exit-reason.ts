@@ -46,7 +46,7 @@ export const rejectionCause = (path: string, thrown: unknown): CodedError =>
 /** Converts an exit reason to the form used in reports. */
 export function exitReasonJson(path: string, reason: ExitReason): ExitReasonJson {
   const cause = causeOf(reason);
-  return cause === undefined
+  return cause === undefined && reason.type !== 'error'
     ? { type: reason.type }
     : { type: reason.type, cause: codedCause(path, cause).toJSON() };
 }

@@ -3,6 +3,7 @@
  * such boundaries, never with `instanceof`.
  */
 import { withoutPasswords } from './secrets.ts';
+import { thrownText } from './thrown-text.ts';
 
 /** JSON data attached to an error. Must not contain secrets or key material. */
 export type ErrorDetails = { readonly [key: string]: unknown };
@@ -162,12 +163,5 @@ export const KERNEL_ERRORS = {
 } as const satisfies ErrorTable;
 
 /** The message of an error, or the text of any other thrown value. */
-export function errorMessage(thrown: unknown): string {
-  if (thrown instanceof Error) return thrown.message;
-  try {
-    return String(thrown);
-  } catch {
-    // The object has no prototype, or its own `toString` is data.
-    return Object.prototype.toString.call(thrown);
-  }
-}
+export const errorMessage = (thrown: unknown): string =>
+  thrown instanceof Error ? thrown.message : thrownText(thrown);
