@@ -6,8 +6,11 @@ import type { EventObject, Snapshot } from 'xstate';
 import { runningPromiseIn } from '../calls/grace.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { isResumeCommand } from '../delivery/commands.ts';
+import { FAILED_STEPS } from '../inspection/inspection.ts';
+import type { ActorStopped } from '../inspection/inspection.types.ts';
 import { invariants } from '../invariants.ts';
 import { REPLY_BUILDERS } from '../reply.ts';
+import type { ActorHost } from '../xstate/adapter.ts';
 import { snapshotOf } from '../xstate/internals.ts';
 import { internals, isOwn, perform, type CustomAction } from '../xstate/shape.ts';
 import { mayHandle } from '../xstate/wildcards.ts';
@@ -41,7 +44,13 @@ interface Request {
   readonly step: number;
   /** The end of its step. */
   readonly end: Change;
+  readonly handled: ActorStopped['failedStep'];
 }
+
+/** The event that each machine of an inspected tree has received last, and its snapshot at that time. */
+const HANDLED = new WeakMap<Cell, ActorStopped['failedStep']>();
+const isInspected = ({ host }: Cell): boolean =>
+  Boolean((host as ActorHost).inspection ?? (host as ActorHost).skipping);
 
 export class Effects {
   readonly #actor: DurableActor;
@@ -104,7 +113,8 @@ export class Effects {
     const end = (this.#stepEnd ??= changeOf(undefined));
     const context = cell.host.capture();
     const run = context ? () => context.runInAsyncScope(code) : code;
-    const request = { kind, name, on, moment, step: this.#actor.data.step, end };
+    const handled = kind === 'action' && isInspected(cell) ? HANDLED.get(cell) : undefined;
+    const request = { kind, name, on, moment, step: this.#actor.data.step, end, handled };
     this.#actor.addEffect(cell, run, request);
     return request;
   }
@@ -148,18 +158,19 @@ export class Effects {
           'throws',
           `The action "${request.name}" of ${cell.path} on ${request.on} threw after the commit, so the rest of its step has already happened. To fail the whole step, throw in a guard or an \`assign\`.`,
         );
-      this.fail(cell, error);
+      this.fail(cell, error, request?.handled);
     } finally {
       this.#running = outer;
     }
   }
 
   /** A restart would restore the same state, so it is not worth aborting a promise. */
-  fail(cell: Cell, error: unknown): void {
+  fail(cell: Cell, error: unknown, step?: ActorStopped['failedStep']): void {
     const { host } = this.#actor.persistence;
     const isSpared = !cell.parent && !cell.exit && (runningPromiseIn(cell) ?? cell) !== cell;
-    if (cell.exit || isSpared) host.reportStrayError(cell.path, error);
-    else host.fail(cell, error);
+    if (cell.exit || isSpared) return host.reportStrayError(cell.path, error);
+    if (step) FAILED_STEPS.set(cell.owner ?? cell, step);
+    host.fail(cell, error);
   }
 
   #perform(cell: Cell, action: CustomAction): void {
@@ -226,6 +237,7 @@ export class Effects {
 
   /** Called before a machine handles an event. */
   beforeEvent(cell: Cell, event: EventObject): void {
+    if (isInspected(cell)) HANDLED.set(cell, { event, snapshot: snapshotOf(cell.actor) });
     // Until an effect is requested, nothing can be late.
     if (this.#moment > 0) this.#place(cell, event);
   }

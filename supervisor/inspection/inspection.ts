@@ -15,6 +15,7 @@ import { snapshotOf } from '../xstate/internals.ts';
 import { cellOf, internals, srcOf } from '../xstate/shape.ts';
 import type {
   ActorStarted,
+  ActorStopped,
   InspectOptions,
   InspectedActor,
   PendingTimer,
@@ -55,6 +56,9 @@ export interface Throttle {
   /** Set by the tree. Resumes, and delivers all entries and a new `tree.described` immediately. */
   refresh?: () => void;
 }
+
+/** The step whose deferred action is crashing a supervised child or a child machine, until its exit is recorded. */
+export const FAILED_STEPS = new WeakMap<object, ActorStopped['failedStep']>();
 
 type Add = (entry: TreeInspection, isNeeded?: boolean) => void;
 
@@ -191,10 +195,13 @@ export class Inspection {
     this.#add(src === undefined ? entry : { ...entry, src });
   }
 
-  /** Records that an incarnation exited. Only supervised children have a reason. */
-  stopped({ path, incarnation }: Inspected, reason: ExitReasonJson | undefined): void {
+  /** Records that an incarnation exited. Spawned and invoked actors have no reason. */
+  stopped(at: Inspected, reason: ExitReasonJson | undefined): void {
+    const { path, incarnation } = at;
+    const failedStep = FAILED_STEPS.get(at);
+    FAILED_STEPS.delete(at);
     const entry = { type: 'actor.stopped', ...this.#next(), path, incarnation } as const;
-    this.#add(reason ? { ...entry, reason } : entry);
+    this.#add({ ...entry, ...(reason && { reason }), ...(failedStep && { failedStep }) });
   }
 
   /** Records that an event is being handled. */

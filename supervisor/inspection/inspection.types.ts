@@ -66,8 +66,10 @@ export interface ActorStarted extends ActorEntry {
 /** An incarnation has exited. */
 export interface ActorStopped extends ActorEntry {
   readonly type: 'actor.stopped';
-  /** Present only for supervised children. */
+  /** Present only for the root and for supervised children. */
   readonly reason?: ExitReasonJson;
+  /** If a durable actor's action threw after the commit: the action's event, and the snapshot that received it. */
+  readonly failedStep?: { readonly event: EventObject; readonly snapshot: Snapshot<unknown> };
 }
 
 /** An event reached its actor. */

@@ -55,6 +55,8 @@ export interface Actor {
   crashes?: number;
   /** The latest crash of this or an earlier incarnation. */
   crash?: Crash | undefined;
+  /** The event and state at its exit. A spawned or invoked actor's error arrives only after that. */
+  site?: Record<'event' | 'detail' | 'state', string | undefined> | undefined;
   /** The key of the previous incarnation among the ended actors. */
   previous?: string | undefined;
   /** A supervisor's recent child exits, oldest first. */
@@ -274,6 +276,7 @@ export class ActorTable {
       isAsleep: false,
       status: 'running',
       snapshot: undefined,
+      site: undefined,
     });
     this.#crashed.delete(actor.path);
     actor.restarts = Math.max(actor.restarts, actor.crashes ?? 0);
@@ -289,6 +292,8 @@ export class ActorTable {
     if (crash) actor.crash = crash;
     if (crash && actor.kind !== 'own') this.#markCrashed(actor);
     else if (crash || !actor.hasExited) actor.status = crash ? 'failed' : 'stopped';
+    if (actor.kind === 'supervisor')
+      Object.assign(actor, { snapshot: undefined, state: 'stopped' });
     actor.sinceMs = atMs;
     actor.hasExited = true;
     actor.row = undefined;

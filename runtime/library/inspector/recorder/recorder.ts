@@ -4,7 +4,12 @@
  */
 import type { AnyMachineSnapshot } from 'xstate';
 import { causeOf } from '../../../../machines/kernel/coded-error.ts';
-import type { SupervisorReport, Tree, TreeInspection } from '../../../../supervisor/index.ts';
+import type {
+  ActorStopped,
+  SupervisorReport,
+  Tree,
+  TreeInspection,
+} from '../../../../supervisor/index.ts';
 import { SKIPPED, type Throttle } from '../../../../supervisor/inspection/inspection.ts';
 import type {
   ActorDetails,
@@ -282,25 +287,20 @@ export class Recorder {
       text: reason === undefined ? type.slice('actor.'.length) : `stopped: ${reason.type}`,
       ...(reason?.cause ? { detail: reasonOf(reason.cause) } : {}),
     });
-    if (seen.type === 'actor.stopped') this.#table.stopped(path, atMs, this.#takeCrash(seen));
-    else this.#table.started(seen);
+    if (seen.type !== 'actor.stopped') return this.#table.started(seen);
+
+    const actor = this.#table.get(path);
+    if (actor) actor.site = siteOf(actor, seen.failedStep);
+    this.#table.stopped(path, atMs, this.#takeCrash(seen, actor));
   }
 
   /** Returns the crash that ended an incarnation, completed with its event and state. */
-  #takeCrash({ path, incarnation }: Moved): Crash | undefined {
+  #takeCrash({ path, incarnation, atMs, reason }: ActorStopped, actor?: Actor): Crash | undefined {
     const key = `${incarnation} ${path}`;
-    const crash = this.#crashes.get(key);
-    if (crash === undefined) return undefined;
+    // A supervisor that gives up has a cause, but no crash report.
+    const crash = this.#crashes.get(key) ?? (reason?.cause && crashOf(atMs, reason.cause));
     this.#crashes.delete(key);
-    const actor = this.#table.get(path);
-    if (actor?.chart === undefined && actor?.row === undefined) return crash;
-    const { row, chart, snapshot } = actor;
-    // A thread may have been handling an earlier event than the one that was delivered last.
-    if (row && !threadShowOf(snapshot)) crash.event = row.text;
-    if (row?.detail !== undefined && row.text === crash.event) crash.detail = row.detail;
-    if (crash.event !== undefined) crash.event = chart?.names.get(crash.event) ?? crash.event;
-    if (chart) crash.state ??= rowOf(actor).state;
-    return crash;
+    return crash && actor ? withSite(crash, actor) : crash;
   }
 
   /** A spawned or invoked actor has no supervisor, so its error arrives as its parent's event. */
@@ -309,8 +309,7 @@ export class Recorder {
     if (actor?.kind !== 'own') return;
     const { error } = failure as { readonly error?: unknown };
     const crash = crashOf(atMs, causeOf(error), error instanceof Error ? error.stack : undefined);
-    const { state } = rowOf(actor);
-    this.#table.stopped(source, atMs, actor.chart ? { ...crash, state } : crash);
+    this.#table.stopped(source, atMs, actor.chart ? withSite(crash, actor) : crash);
     const parent = this.#table.get(parentOf(source) ?? '');
     if (parent) parent.failedChild = actor;
   }
@@ -409,6 +408,25 @@ export class Recorder {
       actor.snapshot = this.#trees.snapshotOf(path) ?? actor.snapshot;
     if (actor) this.#table.changed(actor);
   }
+}
+
+/** Returns the event that an exiting actor was handling, and the state that received it. */
+function siteOf(actor: Actor, failedStep?: ActorStopped['failedStep']): Actor['site'] {
+  const { path, row, chart } = actor;
+  const { event, snapshot = actor.snapshot } = failedStep ?? {};
+  const detail = event ? detailOf(path, event, chart?.names.get(event.type)) : row?.detail;
+  const state = chart && rowOf({ ...actor, snapshot }).state;
+  return { event: event?.type ?? row?.text, detail, state };
+}
+
+function withSite(crash: OpenCrash, actor: Actor): Crash {
+  const { event, detail, state } = actor.site ?? siteOf(actor) ?? {};
+  // A thread may have been handling an earlier event than the one that was delivered last.
+  if (event !== undefined && !threadShowOf(actor.snapshot)) crash.event = event;
+  if (detail && event === crash.event) crash.detail = detail;
+  if (crash.event !== undefined) crash.event = actor.chart?.names.get(crash.event) ?? crash.event;
+  if (state !== undefined) crash.state ??= state;
+  return crash;
 }
 
 const gapText = (lost: number): string => (lost ? `${lost} entries` : 'steps skipped: no viewer');
