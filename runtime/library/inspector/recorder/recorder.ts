@@ -40,7 +40,16 @@ import {
   threadShowOf,
   type ChartRegistry,
 } from './chart-registry.ts';
-import { contextOf, detailOf, detailsOf, shownStep, stepOf } from './details.ts';
+import {
+  FIRST_SEEN,
+  contextOf,
+  detailOf,
+  detailsOf,
+  holdAll,
+  shownStep,
+  stepOf,
+  type HeldDetails,
+} from './details.ts';
 import { crashOf, reasonOf } from './error-text.ts';
 import { Log } from './log.ts';
 import { shown } from './redact.ts';
@@ -114,6 +123,14 @@ export class Recorder {
     if (this.#isStale) for (const { refresh } of this.#budgets.values()) refresh?.();
     this.#isStale = false;
     return this;
+  }
+
+  /** Keeps the present details of every actor. */
+  hold(): HeldDetails {
+    // Entries arrive a turn late, but timers are read from the actors, so both must be current.
+    this.#isStale = true;
+    this.refresh().#table.settle();
+    return holdAll(this.#trees, this.#table);
   }
 
   get charts(): ChartRegistry {
@@ -226,6 +243,12 @@ export class Recorder {
         for (const one of seen.actors)
           if (this.#table.get(one.path)) this.#skip({ ...one, atMs: seen.atMs });
         this.#table.describe(seen);
+        for (const { path, snapshot } of seen.actors) {
+          const first = { path, atMs: seen.atMs, snapshot, event: FIRST_SEEN, transitions: [] };
+          const steps = this.#table.get(path)?.steps;
+          if (steps?.length === 0 && activeOf(snapshot).length > 0)
+            steps.push({ seen: first, seq: this.#log.seq, refusedBy: undefined });
+        }
         return;
       case 'actor.started':
       case 'actor.restarted':
@@ -433,7 +456,7 @@ const gapText = (lost: number): string => (lost ? `${lost} entries` : 'steps ski
 
 const isIgnored = (step: RecordedStep | undefined): boolean =>
   step?.seen.transitions?.length === 0 &&
-  !['xstate.init', SKIPPED.type].includes(step.seen.event.type);
+  !['xstate.init', SKIPPED.type, FIRST_SEEN.type].includes(step.seen.event.type);
 
 const line = (
   { atMs, path }: { readonly atMs: number; readonly path: string },
