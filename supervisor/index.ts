@@ -48,7 +48,7 @@ export type { Durability, Past, ResumeOptions } from './durable/resume-options.t
 export { SUPERVISOR_ERRORS } from './errors.ts';
 export type { ExitReason, ExitReasonJson } from './exit-reason.ts';
 export type * from './inspection/inspection.types.ts';
-export { shownByThread } from './threads/thread-actor.ts';
+export { shownByThread } from './threads/shown.ts';
 export {
   threadLogic,
   type MirrorOf,

@@ -73,6 +73,7 @@ export const INSPECTOR_FIELDS = {
   follow: true,
   allowedHosts: true,
   pageDir: true,
+  listen: { port: true, origins: true },
 } satisfies FieldsOf<InspectorOptions>;
 
 export const START_FIELDS = {

@@ -21,6 +21,7 @@ import { supervisorError } from '../errors.ts';
 import type { ThreadFact, ThreadLink, ThreadSnapshot } from '../ports.ts';
 import { STOP_SIGNAL } from '../xstate/shape.ts';
 import { assertClonable, type ThreadPlace } from './thread-logic.ts';
+import { shownByThread, withShown } from './shown.ts';
 
 /** The maximum number of events queued for a thread. Further events become dead letters. */
 const THREAD_BACKLOG_MAX = 10_000;
@@ -194,7 +195,6 @@ export class ThreadActor {
 }
 
 const PERSISTED = Symbol('persisted');
-const SHOWN = Symbol('shown');
 
 /** The snapshot methods that work without the machine. */
 const SNAPSHOT_METHODS = {
@@ -206,12 +206,8 @@ const SNAPSHOT_METHODS = {
   },
 };
 
-type Shown = NonNullable<ThreadSnapshot['shown']>;
 /** A queryable copy of the snapshot of an actor in a thread. */
-type Mirror = Snapshot<unknown> & {
-  readonly [PERSISTED]?: Snapshot<unknown>;
-  readonly [SHOWN]?: Shown;
-};
+type Mirror = Snapshot<unknown> & { readonly [PERSISTED]?: Snapshot<unknown> };
 
 /** The placeholder until the thread sends its first snapshot. */
 export const NO_SNAPSHOT_YET: Snapshot<unknown> = Object.freeze({
@@ -229,12 +225,5 @@ function mirrorOf(
   const mirror = tags ? { ...SNAPSHOT_METHODS, ...copy, tags: new Set(tags) } : copy;
   // Non-enumerable, so that printing or comparing a snapshot does not show its data twice.
   Object.defineProperty(mirror, PERSISTED, { value: persisted });
-  return Object.defineProperty(mirror, SHOWN, { value: { ...shownByThread(before), ...shown } });
+  return withShown(mirror, { ...shownByThread(before), ...shown });
 }
-
-/**
- * Returns the inspector data that a thread sent with a snapshot, or undefined for an actor without
- * a thread.
- */
-export const shownByThread = (mirror: Snapshot<unknown>): Shown | undefined =>
-  (mirror as Mirror)[SHOWN];

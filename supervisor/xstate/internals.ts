@@ -2,7 +2,13 @@
  * XState's private members, for the code outside `xstate/` and `plans/`. This module imports only
  * types, so the test tools and the inspector can use it with any XState 5 and without the supervisor.
  */
-import type { AnyMachineSnapshot, EventObject, InspectionEvent, Snapshot } from 'xstate';
+import type {
+  AnyActorRef,
+  AnyMachineSnapshot,
+  EventObject,
+  InspectionEvent,
+  Snapshot,
+} from 'xstate';
 import type { ActorInternals as Actor } from './shape.ts';
 
 /** The active state nodes, including the root. A snapshot that was copied as data has none. */
@@ -49,6 +55,10 @@ export function checkBeforeFinish(actor: Actor, check: () => void): void {
     update.call(actor, snapshot, event);
   };
 }
+
+/** The delayed events of the actor's whole system. A tree keeps its timers elsewhere. */
+export const scheduledEventsOf = (actor: AnyActorRef) =>
+  Object.values(actor.system.getSnapshot?.()._scheduledEvents ?? {});
 
 export const processingStatusOf = (actor: unknown): number => (actor as Actor)._processingStatus;
 export const scopeOf = (actor: unknown): unknown => (actor as Actor)._actorScope;

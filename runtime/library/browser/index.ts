@@ -32,7 +32,7 @@ export const threadLogic = unavailable(
 export const inspectMachine = unavailable('inspectMachine');
 export const startInspector = unavailable(
   'The inspector server',
-  'Pass `inspect: createBrowserInspector().inspect` from `@statelyai/inspect`.',
+  'Pass `inspect: connectInspector()` from `mycelium-actors/client`, and run `npx mycelium-actors inspect listen`.',
 );
 export {
   noJournal as openJournal,

@@ -10,7 +10,7 @@ export const JSON_OPTION: OptionSpec = {
 };
 
 export const LIBRARY_GROUPS = {
-  inspect: 'open a machine or a recording in the inspector',
+  inspect: 'show a running app, a machine or a recording in the inspector',
   machine: 'draw, check and test state machines',
   journal: 'recover non-keyed durable actors',
   cluster: 'inspect, pause and repair keyed actors',
@@ -26,6 +26,26 @@ export const OPEN_COMMAND: CommandSpec = {
   load: async () => (await import('./inspect/open.ts')).openRecording,
 };
 
+export const LISTEN_COMMAND: CommandSpec = {
+  name: 'inspect listen',
+  isService: true,
+  summary: 'show the running actors of any XState app that calls connectInspector()',
+  options: [
+    { flags: '--port <port>', summary: 'port on 127.0.0.1 to which apps connect (default: 7357)' },
+    {
+      flags: '--origin <origin>',
+      summary: 'also accept web pages at this origin, besides those on localhost',
+      isList: true,
+    },
+    {
+      flags: '--allow-send',
+      summary: 'allow sending events to apps that set allowSend; every event is logged',
+    },
+  ],
+  examples: ['mesh inspect listen', 'mesh inspect listen --origin https://shop.test'],
+  load: async () => (await import('./inspect/listen.ts')).listen,
+};
+
 export const EXPLAIN_COMMAND: CommandSpec = {
   name: 'explain',
   summary: 'explain an error code, or list all codes',
@@ -35,6 +55,7 @@ export const EXPLAIN_COMMAND: CommandSpec = {
 
 /** In the order of the help. */
 export const LIBRARY_COMMANDS: readonly CommandSpec[] = [
+  LISTEN_COMMAND,
   OPEN_COMMAND,
   GRAPH_COMMAND,
   CHECK_COMMAND,

@@ -1,4 +1,5 @@
 /** Serves the inspector for trees or a recording on loopback. */
+import { isDeepStrictEqual } from 'node:util';
 import { Worker } from 'node:worker_threads';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Tree } from '../../../supervisor/index.ts';
@@ -9,7 +10,7 @@ import { pageDir } from './page-dir.ts';
 import { rootOf } from './recorder/trees.ts';
 import type { LocalServerOptions, ToMain, ToServer } from './server/link.types.ts';
 import { newToken } from './server/sessions.ts';
-import { Session, type InspectorSources, type Member } from './session.ts';
+import { Session, type InspectorSources, type Member, type Sources } from './session.ts';
 import { registeredExtension, type LoadExtension } from './extension.ts';
 
 /** The server thread's heap limit in MiB. Exceeding it terminates only that thread. */
@@ -78,6 +79,7 @@ const isCompatible = (
   rightsOf(wanted) === rightsOf(options) &&
   loadExtension === registeredExtension() &&
   !wanted.port &&
+  (!wanted.listen || isDeepStrictEqual(wanted.listen, options.listen)) &&
   wanted.pageDir === options.pageDir &&
   String(wanted.allowedHosts ?? '') === String(options.allowedHosts ?? '') &&
   (wanted.follow ?? follows) === follows;
@@ -108,7 +110,7 @@ const memberOf = (tree: Tree, options: InspectorOptions, sources: InspectorSourc
 });
 
 /** With `followedAs`, the page takes over from the page of that name in the previous run. */
-function openInstance(first: Member, options: InspectorOptions, followedAs?: string): Instance {
+function openInstance(first: Sources, options: InspectorOptions, followedAs?: string): Instance {
   const session = new Session(first.tree, first);
   const loadExtension = registeredExtension();
 
@@ -132,7 +134,13 @@ function openInstance(first: Member, options: InspectorOptions, followedAs?: str
     return thread;
   };
 
-  const server = (followedAs === undefined ? serve(options.port) : follow(followedAs)).then(
+  const start = async () => {
+    const { listen } = options;
+    if (listen) await session.listen(listen === true ? {} : listen);
+    return followedAs === undefined ? serve(options.port) : follow(followedAs);
+  };
+
+  const server = start().then(
     (thread) => {
       session.serveBy(thread.worker, thread.extension);
       return { ...thread, ended: endOf(thread.worker) };
@@ -173,6 +181,18 @@ async function inspectorOf(
       ));
     },
   };
+}
+
+/** Starts an inspector that shows only apps. `onNotice` is told why an app was refused. */
+export async function startListening(
+  options: Required<Pick<InspectorOptions, 'listen' | 'allowSend'>>,
+  onNotice: (text: string) => void,
+) {
+  const { session, server } = openInstance({ ...options, title: 'Apps', onNotice }, options);
+  const { worker, port } = await server;
+  worker.ref();
+  const { appsUrl } = session;
+  return { appsUrl, invite: () => inviteTo(worker, port), close: () => session.close() };
 }
 
 /**

@@ -27,6 +27,15 @@ export interface InspectorOptions {
   readonly allowedHosts?: readonly string[];
   /** A directory with a custom UI, containing an `index.html`. Defaults to the built-in UI. */
   readonly pageDir?: string;
+  /** Also shows the apps that call `connectInspector`, such as your front end. Default false. */
+  readonly listen?:
+    | boolean
+    | {
+        /** The port on 127.0.0.1 to which apps connect. Default 7357. */
+        readonly port?: number;
+        /** The origins of web pages to accept besides those on `localhost`, such as `https://shop.test`. Default none. */
+        readonly origins?: readonly string[];
+      };
 }
 
 export interface Inspector {

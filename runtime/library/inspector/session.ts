@@ -6,6 +6,8 @@ import type { Tree } from '../../../supervisor/index.ts';
 import { detailedChartOf } from '../charts/action-text.ts';
 import { drawnChart, type Chart } from '../charts/chart.ts';
 import { coverageDir } from '../../system/coverage-dir.ts';
+import type { AppSource } from './apps/app-source.ts';
+import type { ListenOptions } from './apps/listen.ts';
 import { inspectError } from './errors.ts';
 import type { InspectorOptions } from './inspector.types.ts';
 import { DELTA_PERIOD_MS } from './recorder/ring.ts';
@@ -47,6 +49,13 @@ export interface Member
   readonly tree: Tree;
 }
 
+/** What a page starts with. One that only listens for apps has no tree. */
+export interface Sources extends Omit<Member, 'tree'> {
+  readonly tree?: Tree | undefined;
+  /** Called when an app is refused or disconnected, in addition to the row in the event log. */
+  readonly onNotice?: (text: string) => void;
+}
+
 /** How often stopped actors are removed while there are no viewers. */
 const FORGET_PERIOD_MS = 2_000;
 /** The polling interval for a watched keyed actor that is not awake in this process. */
@@ -60,6 +69,9 @@ export class Session {
   readonly #trees = new Trees();
   /** By tree name. */
   readonly #members = new Map<string, Member>();
+  /** The connected apps by name, and whether the page may send to each. */
+  readonly #apps = new Map<string, { readonly source: AppSource; readonly allowSend: boolean }>();
+  #listener: { readonly url: string; close(): void } | undefined;
   #worker: Worker | undefined;
   #extension: SessionExtension | undefined;
   #hasViewers = false;
@@ -74,19 +86,53 @@ export class Session {
   #closing: Promise<void> | undefined;
 
   /** The member whose mesh the dashboard shows, or else the first. */
-  #sources: Member;
+  #sources: Sources;
   /** The member whose keyed actors the Cluster page shows, or else the first. */
-  #clustered: Member;
+  #clustered: Sources;
 
   /** Recording starts at once, so that the tree's first steps are captured while the server starts. */
-  constructor(tree: Tree, sources: Omit<Member, 'tree'>) {
-    const first = { ...sources, tree };
-    this.#sources = this.#clustered = first;
-    this.add(first);
+  constructor(tree: Tree | undefined, sources: Sources) {
+    this.#sources = this.#clustered = { ...sources, tree };
+    if (tree) this.add({ ...sources, tree });
+    else this.#record();
   }
 
-  get #tree(): Tree {
-    return this.#clustered.tree;
+  get #tree(): Pick<Tree, 'cluster'> {
+    return this.#clustered.tree ?? {};
+  }
+
+  get appsUrl(): string | undefined {
+    return this.#listener?.url;
+  }
+
+  /** Shows the apps that connect, until the session closes. Rejects with MESH_ERR_INSPECT_PORT. */
+  async listen(options: ListenOptions): Promise<void> {
+    const { listenForApps } = await import('./apps/listen.ts');
+    this.#listener = await listenForApps(this, options, this.#sources.onNotice);
+    if (this.#closing) this.#listener.close();
+  }
+
+  /** Returns the app's name on this page. */
+  addApp(source: AppSource, allowSend: boolean): string {
+    this.#record();
+    const name = this.#trees.add(source);
+    this.#apps.set(name, { source, allowSend: allowSend && this.#sources.allowSend === true });
+    this.#watchApps();
+    this.#onMembers();
+    return name;
+  }
+
+  removeApp(name: string): void {
+    this.audit(name, 'disconnected');
+    this.#apps.delete(name);
+    this.#trees.remove(name);
+  }
+
+  #watchApps(): void {
+    for (const [name, { source }] of this.#apps) {
+      const own = this.#watched.filter((path) => rootOf(path) === name);
+      source.watch(own.map((path) => path.slice(name.length + 1)));
+    }
   }
 
   serveBy(worker: Worker, extension?: InspectorExtension): void {
@@ -109,7 +155,7 @@ export class Session {
   hasRoomFor({ tree, mesh }: Member): boolean {
     if (this.#closing || this.#trees.all().some((one) => one.tree === tree)) return false;
     if ((mesh && this.#sources.mesh) || (tree.cluster && this.#tree.cluster)) return false;
-    return !(mesh ?? tree.cluster) || !this.#members.has(tree.path);
+    return !(mesh ?? tree.cluster) || !this.#trees.get(tree.path);
   }
 
   /** Returns the tree's name on this page. */
@@ -143,10 +189,13 @@ export class Session {
     // On a team dashboard, the user's role decides instead.
     if (first.allowSend === undefined) return;
     const head = {
-      title: this.#sources.title ?? this.#sources.tree.path,
+      title: this.#sources.title ?? this.#sources.tree?.path ?? '',
       hasMesh: this.#sources.mesh !== undefined,
       hasCluster: this.#tree.cluster !== undefined,
-      sendsTo: [...this.#members].flatMap(([name, { allowSend }]) => (allowSend ? [name] : [])),
+      appsUrl: this.appsUrl,
+      sendsTo: [...this.#members, ...this.#apps].flatMap(([name, { allowSend }]) =>
+        allowSend ? [name] : [],
+      ),
       canChange: this.#sources.allowSend === true,
     };
     this.#notify({ type: 'head', head });
@@ -183,6 +232,7 @@ export class Session {
       await pause(DELTA_PERIOD_MS);
     }
     this.#stopPolling();
+    this.#listener?.close();
     this.#recording?.close();
     for (const end of this.#feeds.values()) end();
     await this.#worker?.terminate();
@@ -240,6 +290,7 @@ export class Session {
   #watch(paths: readonly string[]): void {
     this.#watched = paths;
     this.#recorder.watch(new Set(paths));
+    this.#watchApps();
     for (const path of paths) this.#sendDetails(path);
   }
 
@@ -267,7 +318,7 @@ export class Session {
     this.#followed.add(path);
     const isWanted = (): boolean => this.#watched.includes(path) && !this.#recorder.detailsOf(path);
     while (isWanted()) {
-      const message = await savedDetails(this.#tree, path, this.#recorder).then(
+      const message = await savedDetails(this.#clustered.tree, path, this.#recorder).then(
         (details) => messageOf(path, details),
         (error: unknown) => ({ type: 'absent', path, why: errorJson(error).message }) as const,
       );
@@ -298,7 +349,7 @@ export class Session {
         return (
           this.#recorder.detailsOf(request.path) ??
           (this.#isKeyed(request.path)
-            ? savedDetails(this.#tree, request.path, this.#recorder)
+            ? savedDetails(this.#clustered.tree, request.path, this.#recorder)
             : this.#recorder.endedDetailsOf(request.path))
         );
       case 'cluster':
@@ -364,7 +415,8 @@ export class Session {
   }
 
   #sendFor({ viewer, path, event }: Send): void {
-    const maySend = this.#members.get(rootOf(path))?.allowSend !== false;
+    const root = rootOf(path);
+    const maySend = (this.#members.get(root) ?? this.#apps.get(root))?.allowSend !== false;
     const ok = maySend && this.#trees.at(path, (tree, own) => tree.send(own, event)) === true;
     this.#auditAction(path, `sent ${event.type} from the inspector${ok ? '' : ': not delivered'}`);
     this.#notify({ type: 'sent', viewer, message: { type: 'sent', path, event: event.type, ok } });

@@ -1,5 +1,5 @@
 /**
- * Follows an exposed actor from a browser or from another program.
+ * Follows an exposed actor from a browser or from another program, and shows an app's own actors in the inspector.
  *
  * @module client
  */
@@ -16,6 +16,11 @@ import {
 } from './feed.ts';
 import type { Chart, Exposed, Frame, Received, Refusal } from './live.types.ts';
 import { page, reportStall } from './stream-budget.ts';
+
+export {
+  connectInspector,
+  type ConnectInspectorOptions,
+} from '../inspector/apps/connect-inspector.ts';
 
 type Types<Of extends Exposed<unknown, unknown, unknown>> = NonNullable<Of['types']>;
 type ChartOf<State> = State extends { value: unknown; matches: unknown; hasTag: unknown }

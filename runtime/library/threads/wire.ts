@@ -8,6 +8,7 @@ import type {
   ThreadSnapshot,
 } from '../../../supervisor/index.ts';
 import type { Chart } from '../charts/chart.ts';
+import type { Accepted } from '../inspector/ui/wire.types.ts';
 
 /** Extra data for the inspector, sent with a snapshot. The statechart is sent only once. */
 export interface ShownByThread {
@@ -17,6 +18,8 @@ export interface ShownByThread {
   readonly taken: readonly string[];
   /** The type of the last event that led to this snapshot. */
   readonly event: string;
+  /** Present only for an actor of an app, which evaluates the guards of a watched actor. */
+  readonly waits?: { readonly accepts?: readonly Accepted[] | undefined };
 }
 
 /** The data passed to a new thread. */

@@ -1,6 +1,6 @@
 /** The commands that inspect the actors of a running mesh. */
 import type { CommandSpec, OptionSpec } from '../../command.ts';
-import { OPEN_COMMAND } from '../../../library/commands/command-table.ts';
+import { LISTEN_COMMAND, OPEN_COMMAND } from '../../../library/commands/command-table.ts';
 
 const OF_OPTION: OptionSpec = {
   flags: '--of <service>',
@@ -43,6 +43,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     examples: ['mesh inspect record --for 30s', 'mesh inspect record -o night.jsonl'],
     load: async () => (await import('./inspect.ts')).record,
   },
+  LISTEN_COMMAND,
   {
     ...OPEN_COMMAND,
     summary: 'replay a recording or step through a machine; no running mesh needed',

@@ -2,22 +2,21 @@
 import type { AnyMachineSnapshot, EventObject } from 'xstate';
 import { guardOf } from '../../charts/chart.ts';
 import type { Accepted } from '../ui/wire.types.ts';
-import type { KnownChart } from './chart-registry.ts';
+import { activeOf, type KnownChart } from './chart-registry.ts';
 
 /** Users cannot send XState's built-in events or wildcards. */
 const isSendable = (event: string): boolean => event !== '' && !/^xstate\.|\*$/.test(event);
 
-export function acceptedBy(
-  snapshot: AnyMachineSnapshot,
-  { transitions }: KnownChart,
-  active: readonly string[],
-): Accepted[] {
+export function acceptedBy(snapshot: AnyMachineSnapshot, { transitions }: KnownChart): Accepted[] {
   const guards = new Map<string, string | undefined>();
-  for (const state of ['', ...active])
+  for (const state of ['', ...activeOf(snapshot)])
     for (const one of transitions.get(state) ?? [])
       if (isSendable(one.event) && guards.get(one.event) === undefined)
         guards.set(one.event, guardOf(one));
   return [...guards].map(([event, guard]) => {
+    // The copy of a snapshot has no guards to run.
+    if (!snapshot.can)
+      return { event, isEnabled: true, ...(guard !== undefined && { guard, isUnchecked: true }) };
     const verdict = canTake(snapshot, { type: event });
     const isEnabled = verdict !== 'no';
     return verdict === 'yes' || guard === undefined

@@ -316,8 +316,13 @@ export class ActorTable {
 
   /** Ends the actors of a tree that has left the page, or those that are not `present`. */
   removeTree(name: string, present?: ReadonlySet<string>): void {
-    for (const actor of this.#actors.values())
-      if (rootOf(actor.path) === name && !present?.has(actor.path)) this.#remove(actor);
+    const isApp = this.#actors.get(name)?.kind === 'app';
+    for (const actor of this.#actors.values()) {
+      if (rootOf(actor.path) !== name || present?.has(actor.path)) continue;
+      // The actors of an app that has left may still be running.
+      if (isApp && !actor.hasExited) actor.status = 'disconnected';
+      this.#remove(actor);
+    }
   }
 
   takeChanges(): { readonly actors: readonly Actor[]; readonly gone: readonly string[] } {
@@ -345,6 +350,8 @@ export class ActorTable {
 
   #kindOf(path: string): ActorRow['kind'] {
     if (this.#trees.supervisor(path) !== undefined) return 'supervisor';
+    if (this.#trees.isInApp(path))
+      return (['app', 'worker'] as const)[path.split('/').length - 1] ?? 'own';
     const parent = parentOf(path) ?? path;
     // The parent may have exited by now.
     const isSupervised = this.#actors.get(parent)?.kind === 'supervisor';
@@ -385,12 +392,13 @@ export class ActorTable {
   /** Copies an actor to the ended ones, unless it is an effect that went well or only fell asleep. */
   #copyToEnded(actor: Actor): string | undefined {
     const { path, kind, chart, snapshot, steps } = actor;
-    const status = ['crashed', 'failed'].includes(actor.status) ? actor.status : 'stopped';
+    const hasFailed = ['crashed', 'failed'].includes(actor.status);
+    const status = hasFailed || actor.status === 'disconnected' ? actor.status : 'stopped';
     const isRoutine =
       kind === 'worker'
         ? snapshot?.status !== 'done' && this.isKeyed(path)
         : actor.isAsleep || (chart === undefined && !this.ended.watched.has(path));
-    if (isRoutine && status === 'stopped') return undefined;
+    if (kind === 'app' || (isRoutine && !hasFailed)) return undefined;
     return this.ended.add({
       ...actor,
       status,

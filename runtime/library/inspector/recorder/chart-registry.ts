@@ -1,6 +1,7 @@
-/** Keeps the statechart of every machine definition seen, under a unique key. */
+/** Keeps the statechart of every machine definition seen, under a unique key. Apps bundle this module. */
 import type { AnyMachineSnapshot, AnyStateMachine, StateValue, Snapshot } from 'xstate';
-import { shownByThread, type TransitionDefinition } from '../../../../supervisor/index.ts';
+import type { TransitionDefinition } from '../../../../supervisor/index.ts';
+import { shownByThread } from '../../../../supervisor/threads/shown.ts';
 import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import { detailedChartOf } from '../../charts/action-text.ts';
 import {
@@ -27,34 +28,30 @@ export interface KnownChart {
  * The most definitions to keep, in case a program generates machines. Further ones get no
  * statechart.
  */
-const CHARTS_MAX = 500;
+export const CHARTS_MAX = 500;
 
 export class ChartRegistry {
-  /** Keyed by config, because `provide()` creates a new machine with the same config. */
-  readonly #byConfig = new WeakMap<object, KnownChart>();
-  /** Keyed by JSON, because each incarnation of an actor in a thread sends its own copy. */
+  /** Keyed by a received chart or by config, because `provide()` keeps the config. */
+  readonly #byObject = new WeakMap<object, KnownChart | undefined>();
+  /** Keyed by JSON, because a factory or another thread makes copies of one definition. */
   readonly #byText = new Map<string, KnownChart>();
   readonly #byKey = new Map<string, KnownChart>();
 
   /** Returns a machine's statechart, or undefined if the limit has been reached. */
   of(machine: AnyStateMachine): KnownChart | undefined {
     const config = machine.config as object;
-    const known = this.#byConfig.get(config);
-    if (known !== undefined) return known;
-    if (this.#byKey.size >= CHARTS_MAX) return undefined;
-    const entry = this.#register(detailedChartOf(machine));
-    this.#byConfig.set(config, entry);
-    return entry;
+    if (!this.#byObject.has(config))
+      this.#byObject.set(config, this.ofChart(detailedChartOf(machine)));
+    return this.#byObject.get(config);
   }
 
-  /** Like `of`, for a statechart received from a thread. */
+  /** Like `of`, for a statechart received from a thread or an app. */
   ofChart(chart: Chart): KnownChart | undefined {
+    if (this.#byObject.has(chart)) return this.#byObject.get(chart);
     const text = JSON.stringify(chart);
-    const known = this.#byText.get(text);
-    if (known !== undefined || this.#byKey.size >= CHARTS_MAX) return known;
-    const entry = this.#register(chart);
-    this.#byText.set(text, entry);
-    return entry;
+    if (!this.#byText.has(text) && this.#byKey.size < CHARTS_MAX)
+      this.#byText.set(text, this.#register(chart));
+    return this.#byObject.set(chart, this.#byText.get(text)).get(chart);
   }
 
   get(key: string): KnownChart | undefined {
@@ -124,10 +121,15 @@ const NONE: readonly string[] = [];
 export const takenIds = (transitions: readonly TransitionDefinition[]): readonly string[] =>
   transitions.length === 0 ? NONE : transitions.map(transitionIdOf);
 
-/** Returns the inspection data that an actor's thread attaches to its snapshot. */
+/** Returns the inspection data on the snapshot of an actor in a thread or an app. */
 export const threadShowOf = (snapshot: Snapshot<unknown> | undefined): ShownByThread | undefined =>
-  // The cast is safe because only the runtime's own threads attach this data.
+  // The cast is safe because only the runtime's own threads and `AppSource` attach this data.
   snapshot && (shownByThread(snapshot) as ShownByThread | undefined);
+
+export function isInThread(snapshot: Snapshot<unknown> | undefined): boolean {
+  const shown = threadShowOf(snapshot);
+  return shown !== undefined && shown.waits === undefined;
+}
 
 /**
  * Returns the guard that blocked an event: that of the innermost state with a guarded transition

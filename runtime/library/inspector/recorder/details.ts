@@ -1,9 +1,8 @@
 /** Converts a recorded actor and its steps for display. This happens only when they are viewed. */
 import type { AnyMachineSnapshot, EventObject } from 'xstate';
 import { lastRunOf } from '../../../../machines/kernel/last-run.ts';
-import { SECRET } from '../../../../machines/kernel/secrets.ts';
 import { isInternal } from '../ui/tree-rows.ts';
-import type { ActorDetails, Json, Step } from '../ui/wire.types.ts';
+import type { ActorDetails, Step } from '../ui/wire.types.ts';
 import { acceptedBy } from './accepted.ts';
 import {
   endedRowOf,
@@ -16,7 +15,7 @@ import {
 import { callLines } from './call-lines.ts';
 import { activeOf, takenIds, threadShowOf, type KnownChart } from './chart-registry.ts';
 import { crashOf, reasonOf } from './error-text.ts';
-import { isHiddenField, payloadOf, shown } from './redact.ts';
+import { eventDetail, shown, shownOutput } from './redact.ts';
 import { supervisorDetails } from './supervision.ts';
 import type { Trees } from './trees.ts';
 
@@ -57,7 +56,11 @@ function hold(trees: Trees, table: ActorTable, path: string, live: Actor): () =>
   const supervisor = supervisorDetails(trees, table, path);
   const exits = supervisor?.exits.map((exit) => ({ ...exit })) ?? [];
   const childPath =
-    actor.kind === 'own' && chart && !actor.hasExited && childPathOf(table, actor.path);
+    actor.kind === 'own' &&
+    chart &&
+    !actor.hasExited &&
+    !trees.isInApp(actor.path) &&
+    childPathOf(table, actor.path);
 
   return () => {
     // Of a crash before the recorder started, the tree remembers only the error.
@@ -77,7 +80,9 @@ function hold(trees: Trees, table: ActorTable, path: string, live: Actor): () =>
       ...factsOf(snapshot, chart),
       ...(actor.hasExited && { accepts: [] }),
       ...(snapshot?.output !== undefined &&
-        !isInternal(actor.path) && { output: outputOf(snapshot.output, actor) }),
+        !isInternal(actor.path) && {
+          output: shownOutput(`${actor.src} ${idOf(actor.path)}`, snapshot.output),
+        }),
       ...(crash && { crash }),
       ...(childPath && { childPath }),
       ...(previous !== undefined && { previous }),
@@ -99,25 +104,9 @@ function childPathOf(table: ActorTable, path: string): string {
   return `${top}/${path.slice(top.length)}`;
 }
 
-/** The whole result of an actor with a name such as `fetchToken` is a secret. */
-const outputOf = (output: unknown, { path, src = '' }: Actor): Json =>
-  isHiddenField(`${src} ${idOf(path)}`, output) ? SECRET : shown(output);
-
-/**
- * Formats an event's payload. A promise's result is shown only once, in its parent's event. For the
- * mesh's internal actors, only errors are shown, because their events carry keys and private
- * messages.
- */
-export function detailOf(path: string, event: EventObject, name: string | undefined): string {
-  if (event.type.startsWith('xstate.error.')) return payloadOf(event);
-  if (!hasData(event) || /^xstate\.(promise|observable|init)/.test(event.type)) return '';
-  return isInternal(path) ? '' : payloadOf(event, name);
-}
-
-function hasData(event: EventObject): boolean {
-  for (const key in event) if (key !== 'type') return true;
-  return false;
-}
+/** For the mesh's internal actors, only errors are shown, because their events carry keys and private messages. */
+export const detailOf = (path: string, event: EventObject, name: string | undefined): string =>
+  isInternal(path) && !event.type.startsWith('xstate.error.') ? '' : eventDetail(event, name);
 
 export const contextOf = (snapshot: unknown): unknown =>
   (snapshot as Partial<AnyMachineSnapshot> | undefined)?.context;
@@ -130,7 +119,8 @@ export function factsOf(snapshot: unknown, chart: KnownChart | undefined) {
     machine: chart?.key ?? null,
     active,
     tags: machine?.tags instanceof Set ? [...machine.tags] : [],
-    accepts: chart && machine ? acceptedBy(machine, chart, active) : [],
+    accepts:
+      threadShowOf(machine)?.waits?.accepts ?? (chart && machine ? acceptedBy(machine, chart) : []),
     context: shown(machine?.context ?? null),
   };
 }

@@ -35,9 +35,9 @@ import { budgetOf } from './budget.ts';
 import { STEPS_MAX, UNWATCHED_STEPS_MAX } from './ring.ts';
 import {
   activeOf,
+  isInThread,
   machineRows,
   refusalOf,
-  threadShowOf,
   type ChartRegistry,
 } from './chart-registry.ts';
 import {
@@ -54,7 +54,7 @@ import { crashOf, reasonOf } from './error-text.ts';
 import { Log } from './log.ts';
 import { shown } from './redact.ts';
 import { recordExit } from './supervision.ts';
-import { Trees } from './trees.ts';
+import { Trees, UPDATED } from './trees.ts';
 
 /** The changes since the previous delta. */
 export interface Delta {
@@ -260,7 +260,8 @@ export class Recorder {
         return;
       case 'transition.taken':
         if (seen.event === SKIPPED) this.#skip(seen);
-        else this.#step(seen);
+        else if (seen.event !== UPDATED) this.#step(seen);
+        else this.#table.changed(this.#table.at(seen.path, 'own', seen.atMs));
         return;
       case 'event.emitted':
         this.#log.write(this.#eventLine(seen, 'emit'));
@@ -445,7 +446,7 @@ function siteOf(actor: Actor, failedStep?: ActorStopped['failedStep']): Actor['s
 function withSite(crash: OpenCrash, actor: Actor): Crash {
   const { event, detail, state } = actor.site ?? siteOf(actor) ?? {};
   // A thread may have been handling an earlier event than the one that was delivered last.
-  if (event !== undefined && !threadShowOf(actor.snapshot)) crash.event = event;
+  if (event !== undefined && !isInThread(actor.snapshot)) crash.event = event;
   if (detail && event === crash.event) crash.detail = detail;
   if (crash.event !== undefined) crash.event = actor.chart?.names.get(crash.event) ?? crash.event;
   if (state !== undefined) crash.state ??= state;

@@ -18,22 +18,45 @@ const NEWEST_MAX = 20;
 const TEXT_MAX = 500;
 /** The character budget for a whole context. */
 const BUDGET = 16_384;
+/** What a large field leaves for each later field, in the top two levels. */
+const FIELD_RESERVE = 200;
 
 /** Returns whether an environment variable with this name may hold a secret. */
 export const isSecretName = (name: string): boolean =>
   SECRET_NAME.test(name) || SECRET_VARIABLE.test(name);
+
+/** A value that an app has redacted. A second pass would miscount the gaps in its lists. */
+export class Redacted {
+  readonly json: Json;
+
+  constructor(json: Json) {
+    this.json = json;
+  }
+}
 
 /**
  * Converts any value to redacted JSON of roughly `characters` at most. Functions and other non-data
  * are replaced with their type.
  */
 export function shown(value: unknown, characters = BUDGET): Json {
+  if (value instanceof Redacted) return value.json;
   try {
     return show(value, 0, { left: characters });
   } catch {
     // A getter or proxy threw, which must not break the inspector for the whole tree.
     return '(unreadable)';
   }
+}
+
+/** The whole result of an actor with a name such as `fetchToken` is a secret. */
+export const shownOutput = (name: string, output: unknown, characters = BUDGET): Json =>
+  output instanceof Redacted || !isHiddenField(name, output) ? shown(output, characters) : SECRET;
+
+/** Formats an event's payload. A promise's result is shown only once, in its parent's event. */
+export function eventDetail(event: { readonly type: string }, name?: string): string {
+  const { payload } = event as { readonly payload?: unknown };
+  if (payload instanceof Redacted) return payload.json as string;
+  return /^xstate\.(promise|observable|init)/.test(event.type) ? '' : payloadOf(event, name);
 }
 
 /** The most characters of a payload shown in the log. */
@@ -94,12 +117,21 @@ function show(value: unknown, depth: number, budget: Budget): Json {
   if (hasActiveNodes(value) && 'value' in value && 'context' in value)
     return show({ value: value.value, context: value.context }, depth + 1, budget);
   if (value instanceof Error) return showText(`${value.name}: ${value.message}`, budget);
+  // These lead to the whole page, including what its password fields hold.
+  if (value === globalThis || ('nodeType' in value && 'ownerDocument' in value))
+    return `(${value.constructor.name})`;
   if (ArrayBuffer.isView(value)) return `(${value.byteLength} bytes)`;
   if (depth >= DEPTH_MAX) return '(deeper)';
   if (Array.isArray(value)) return showList(value, depth, budget);
-  if (value instanceof Map) return showEntries([...value], depth, budget);
+  if (value instanceof Map)
+    return showEntries([...value.keys()], (key) => value.get(key), depth, budget);
   if (value instanceof Set) return showList([...value], depth, budget);
-  return showEntries(Object.entries(value), depth, budget);
+
+  const keys = Object.keys(value);
+  // A file, a promise or a response has its contents in hidden slots, so it is not empty.
+  const { [Symbol.toStringTag]: tag } = value as { readonly [Symbol.toStringTag]?: string };
+  if (keys.length === 0 && typeof tag === 'string') return `(${showText(tag, budget)})`;
+  return showEntries(keys, (key) => Reflect.get(value, key), depth, budget);
 }
 
 function showText(whole: string, budget: Budget): string {
@@ -140,23 +172,28 @@ function showList(list: readonly unknown[], depth: number, budget: Budget): Json
   return showEnds(list, budget.isStartOnly, showItem, (marker) => marker);
 }
 
-function showEntries(
-  entries: readonly (readonly [unknown, unknown])[],
+function showEntries<Key>(
+  keys: readonly Key[],
+  valueOf: (key: Key) => unknown,
   depth: number,
   budget: Budget,
 ): Json {
   // A few entries are the fields of a record, of which the first matter most.
-  const isInOrder = budget.isStartOnly || entries.length <= NEWEST_MAX;
-  const rows = showEnds(
-    entries,
-    isInOrder,
-    ([name, item]): [string, Json] => {
-      const key = showText(String(name), budget);
-      return [key, showField(key, item, depth, budget)];
-    },
-    (marker): [string, Json] => ['…', marker],
-  );
-  return Object.fromEntries(rows);
+  const isRecord = keys.length <= NEWEST_MAX;
+  const isShared = depth < 2 && !budget.isStartOnly && (isRecord || depth === 0);
+  let later = Math.min(keys.length, OLDEST_MAX + NEWEST_MAX);
+  const each = isShared ? Math.min(FIELD_RESERVE, budget.left / later) : 0;
+
+  const showEntry = (name: Key): [string, Json] => {
+    const key = showText(String(name), budget);
+    const reserved = each * --later;
+    budget.left = isShared ? Math.max(budget.left - reserved, each) : budget.left;
+    const field = showField(key, valueOf(name), depth, budget);
+    budget.left += reserved;
+    return [key, field];
+  };
+  const showGap = (marker: string): [string, Json] => ['…', marker];
+  return Object.fromEntries(showEnds(keys, budget.isStartOnly || isRecord, showEntry, showGap));
 }
 
 /** Whether any part of a field is hidden because of its name. */

@@ -2,6 +2,7 @@
  * The trees of one inspector page, addressed as if they were one. A path starts with its tree's
  * name, which is the root's ID, followed by `~2` if another tree already has that ID.
  */
+import type { EventObject } from 'xstate';
 import type {
   SupervisorReport,
   Tree,
@@ -10,9 +11,21 @@ import type {
 } from '../../../../supervisor/index.ts';
 import type { Throttle } from '../../../../supervisor/inspection/inspection.ts';
 
+/** What the recorder needs of a tree. A connected app has no supervisors and no stored actors. */
+export interface ActorSource
+  extends
+    Pick<Tree, 'path' | 'inspect' | 'onReport'>,
+    Partial<Pick<Tree, 'cluster' | 'snapshotOf' | 'supervisor' | 'whichChildren'>> {
+  readonly isApp?: true;
+  send(path: string, event: EventObject): boolean;
+}
+
+/** The event of an entry that is not a step. It says that an app has updated an actor's timers or guards. */
+export const UPDATED: EventObject = { type: '(updated)' };
+
 export interface NamedTree {
   readonly name: string;
-  readonly tree: Tree;
+  readonly tree: ActorSource;
   /** Shown instead of the name. */
   readonly label: string | undefined;
 }
@@ -44,7 +57,7 @@ export class Trees {
   }
 
   /** Returns the tree's name. */
-  add(tree: Tree, label?: string): string {
+  add(tree: ActorSource, label?: string): string {
     let name = tree.path;
     for (let count = 2; this.#trees.has(name); count++) name = `${tree.path}~${count}`;
     const named = { name, tree, label };
@@ -73,15 +86,15 @@ export class Trees {
   }
 
   /** Calls `use` with the tree of a path, and with the path as that tree knows it. */
-  at<Result>(path: string, use: (tree: Tree, own: string) => Result): Result | undefined {
+  at<Result>(path: string, use: (tree: ActorSource, own: string) => Result): Result | undefined {
     const { name = '', tree } = this.#trees.get(rootOf(path)) ?? {};
     return tree && use(tree, tree.path + path.slice(name.length));
   }
 
-  snapshotOf = (path: string) => this.at(path, (tree, own) => tree.snapshotOf(own));
-  supervisor = (path: string) => this.at(path, (tree, own) => tree.supervisor(own));
-  whichChildren = (path: string) => this.at(path, (tree, own) => tree.whichChildren(own)) ?? [];
-  describe = (): TreeNode[] => this.all().map((one) => renamedNode(one.tree.describe(), one.name));
+  snapshotOf = (path: string) => this.at(path, (tree, own) => tree.snapshotOf?.(own));
+  supervisor = (path: string) => this.at(path, (tree, own) => tree.supervisor?.(own));
+  whichChildren = (path: string) => this.at(path, (tree, own) => tree.whichChildren?.(own)) ?? [];
+  isInApp = (path: string): boolean => this.get(rootOf(path))?.tree.isApp === true;
 }
 
 function renamedNode(node: TreeNode, path: string): TreeNode {

@@ -71,7 +71,7 @@ const chartState: z.ZodType<ChartState> = z.lazy(() =>
   }),
 );
 
-const chart: z.ZodType<Chart> = z.object({ name: TEXT, root: chartState });
+export const chartSchema: z.ZodType<Chart> = z.object({ name: TEXT, root: chartState });
 
 const row: z.ZodType<ActorRow> = z.object({
   path: PATH,
@@ -122,7 +122,7 @@ const step = {
 };
 
 export const lineSchema = z.discriminatedUnion('type', [
-  z.object({ type: z.literal('chart'), key: TEXT, chart }),
+  z.object({ type: z.literal('chart'), key: TEXT, chart: chartSchema }),
   z.object({
     type: z.literal('actor'),
     path: PATH,

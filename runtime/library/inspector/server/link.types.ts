@@ -31,6 +31,7 @@ export interface Head extends Pick<ServerOptions, 'title' | 'hasMesh' | 'hasClus
   /** The names of the trees that accept events. */
   readonly sendsTo: readonly string[];
   readonly canChange: boolean;
+  readonly appsUrl?: string | undefined;
 }
 
 export type ToServer =

@@ -204,8 +204,9 @@ export class Viewers {
     const { rows, title, hasMesh, hasCluster, sendsTo } = { ...this.#options, ...this.#head };
     const { canSend, canChange, seesAll } = viewer.user;
     const editorUrl = (seesAll && process.env['MESH_EDITOR_URL']) || undefined;
+    const appsUrl = this.#head?.appsUrl;
     const permissions = { canSend, canChange, seesAll, sendsTo };
-    const head = { type: 'all', title, ...permissions, hasMesh, hasCluster, editorUrl };
+    const head = { type: 'all', title, ...permissions, hasMesh, hasCluster, editorUrl, appsUrl };
     if (!seesAll || viewer.only?.length === 0) {
       write(viewer.socket, JSON.stringify({ ...head, cursor: 0, actors: [], log: [] }));
       return;

@@ -19,8 +19,8 @@ export interface ActorRow {
   readonly label?: string;
   /** The parent's path, or null for the root. */
   readonly parent: string | null;
-  /** `own` is an actor that a state machine spawned or invoked. */
-  readonly kind: 'supervisor' | 'worker' | 'own';
+  /** `own` is an actor that a state machine spawned or invoked. An `app` is a connected program. */
+  readonly kind: 'supervisor' | 'worker' | 'own' | 'app';
   /** The key of its statechart, or null if the actor is not a state machine. */
   readonly machine: string | null;
   readonly state: string;
@@ -96,6 +96,8 @@ export interface Accepted {
   readonly isEnabled: boolean;
   /** The guard that currently blocks the event or, if the event is enabled, that needs its data. */
   readonly guard?: string;
+  /** Set if the guard could not be evaluated, because the actor runs in another thread or program. */
+  readonly isUnchecked?: true;
 }
 
 /** One step of an actor. */
@@ -208,6 +210,8 @@ export type ServerMessage =
       readonly hasMesh?: boolean;
       /** Whether the tree has keyed actors. */
       readonly hasCluster?: boolean;
+      /** The address to which apps can connect. */
+      readonly appsUrl?: string;
       readonly cursor: number;
       readonly actors: readonly ActorRow[];
       readonly log: readonly LogRow[];

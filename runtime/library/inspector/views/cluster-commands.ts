@@ -18,7 +18,7 @@ const COUNTED_BYTES_MAX = 768 * 1024;
 /** Shorter than the web server's timeout, so that the user learns that a command is still queued. */
 const OPTIONS = { timeoutMs: 10_000 };
 
-function clusterOf({ cluster }: Tree): Cluster {
+function clusterOf({ cluster }: Pick<Tree, 'cluster'>): Cluster {
   if (cluster) return cluster;
   throw inspectError('MESH_ERR_INSPECT_UNKNOWN', 'This tree has no keyed actors.');
 }
@@ -45,7 +45,7 @@ async function logView(cluster: Cluster, path: string, before: number | undefine
 
 /** `before` selects the page of the log that ends before this entry. */
 export async function storedActorView(
-  tree: Tree,
+  tree: Pick<Tree, 'cluster'>,
   path: string,
   before?: number,
 ): Promise<StoredActorView> {
@@ -62,7 +62,7 @@ export async function storedActorView(
 
 /** Returns what a user must see before confirming a command. Changes nothing. */
 export async function previewOf(
-  tree: Tree,
+  tree: Pick<Tree, 'cluster'>,
   { command, target }: KeyedCommand,
 ): Promise<CommandPreview> {
   const cluster = clusterOf(tree);
@@ -82,7 +82,7 @@ export async function previewOf(
 
 /** Runs a command, and passes its outcome to `audit`. */
 export async function runCommand(
-  tree: Tree,
+  tree: Pick<Tree, 'cluster'>,
   order: KeyedCommand,
   audit: (path: string, text: string) => void,
 ): Promise<CommandReport> {

@@ -73,7 +73,7 @@ async function findByField(
  * `page`. Throws MESH_ERR_CLUSTER_UNAVAILABLE.
  */
 export async function clusterView(
-  { cluster }: Tree,
+  { cluster }: Pick<Tree, 'cluster'>,
   text: string,
   page?: ClusterPage,
 ): Promise<ClusterView> {
@@ -108,7 +108,10 @@ export async function clusterView(
 }
 
 /** Returns the path of the keyed actor that has this row, or has it as a descendant. */
-export const keyedActorAbove = ({ cluster }: Tree, path: string): string | undefined =>
+export const keyedActorAbove = (
+  { cluster }: Pick<Tree, 'cluster'>,
+  path: string,
+): string | undefined =>
   path
     .split('/')
     .map((_, index, ids) => ids.slice(0, index + 1).join('/'))
@@ -116,7 +119,7 @@ export const keyedActorAbove = ({ cluster }: Tree, path: string): string | undef
 
 /** Returns the machines that have run. Those of keyed actors are counted from the journal. */
 export async function withStoredActors(
-  { cluster }: Tree,
+  { cluster }: Pick<Tree, 'cluster'>,
   recorder: Recorder,
 ): Promise<MachineRow[]> {
   const stored = new Map<string, { actors: number; stateCounts: Map<string, number> }>();
@@ -183,12 +186,12 @@ function savedRowsOf(
 
 /** Reads a keyed actor's last commit without waking it. Throws MESH_ERR_CLUSTER_UNAVAILABLE. */
 export async function savedDetails(
-  tree: Tree,
+  tree: Tree | undefined,
   path: string,
   recorder: Recorder,
 ): Promise<ActorDetails | undefined> {
-  const top = keyedActorAbove(tree, path);
-  if (!tree.cluster || top === undefined) return undefined;
+  const top = tree && keyedActorAbove(tree, path);
+  if (!tree?.cluster || top === undefined) return undefined;
   const childPath = top === path ? undefined : `${top}/${path.slice(top.length)}`;
   const ended = childPath ? recorder.endedDetailsOf(path) : undefined;
   const [saved] = await tree.cluster.find(top, 1);

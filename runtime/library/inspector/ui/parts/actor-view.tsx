@@ -25,6 +25,7 @@ import { Status, shownStatus } from './status.tsx';
 import { SupervisorView } from './supervisor-view.tsx';
 
 const WITHOUT_CHART: Readonly<Record<Exclude<ActorRow['kind'], 'supervisor'>, string>> = {
+  app: 'This is a connected app. Select one of its actors.',
   worker: 'This actor is a promise, a callback or a reducer, so it has no statechart.',
   own: 'This actor is an effect invoked by a state machine, so it has no statechart.',
 };

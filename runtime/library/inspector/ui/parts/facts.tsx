@@ -64,7 +64,8 @@ function Possible({
   readonly one: Accepted;
   readonly onSend: (event: string) => void;
 }) {
-  const { event, isEnabled, guard } = one;
+  const { event, isEnabled, guard, isUnchecked } = one;
+  const verdict = isEnabled ? 'depends on the event data' : 'is false';
   return (
     <li class={isEnabled ? '' : 'barred'}>
       <button
@@ -79,7 +80,7 @@ function Possible({
       </button>
       {guard !== undefined && (
         <span class="why">
-          <code>{guard}</code> {isEnabled ? 'depends on the event data' : 'is false'}
+          <code>{guard}</code> {isUnchecked ? 'was not evaluated' : verdict}
         </span>
       )}
     </li>

@@ -17,6 +17,7 @@ const STYLES: Readonly<Record<string, StatusStyle>> = {
   stopping: { sign: '◌', severity: 'busy' },
   failed: { sign: '!', severity: 'idle' },
   stopped: { sign: '○', severity: 'idle' },
+  disconnected: { sign: '○', severity: 'idle' },
   saved: { sign: '◐', severity: 'idle' },
   done: { sign: '○', severity: 'idle' },
 };
