@@ -56,8 +56,15 @@ export function checkBeforeFinish(actor: Actor, check: () => void): void {
   };
 }
 
+interface ScheduledEvent {
+  readonly source: object;
+  readonly event: EventObject;
+  readonly startedAt: number;
+  readonly delay: number;
+}
+
 /** The delayed events of the actor's whole system. A tree keeps its timers elsewhere. */
-export const scheduledEventsOf = (actor: AnyActorRef) =>
+export const scheduledEventsOf = (actor: AnyActorRef): ScheduledEvent[] =>
   Object.values(actor.system.getSnapshot?.()._scheduledEvents ?? {});
 
 export const processingStatusOf = (actor: unknown): number => (actor as Actor)._processingStatus;

@@ -72,7 +72,7 @@ export class AppSource implements ActorSource {
   }
 
   /** Throws if the frame does not fit the earlier ones. */
-  take(frame: Exclude<AppFrame, { type: 'hello' | 'full' }>): void {
+  take(frame: Exclude<AppFrame, { type: 'hello' | 'omitted' }>): void {
     if (frame.type === 'chart') {
       if (this.#charts.set(frame.key, frame.chart).size > CHARTS_MAX)
         throw new Error('It sent too many statecharts.');

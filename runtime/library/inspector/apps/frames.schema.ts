@@ -46,6 +46,6 @@ export const framesSchema: z.ZodType<AppFrame[]> = z.array(
       path,
       error: z.object({ message: TEXT, frames: TEXTS }).optional(),
     }),
-    z.object({ type: z.literal('full') }),
+    z.object({ type: z.literal('omitted'), why: z.enum(['limit', 'xstate6']) }),
   ]),
 );

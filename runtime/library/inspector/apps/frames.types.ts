@@ -55,8 +55,10 @@ export type AppFrame =
       readonly path: string;
       readonly error?: { readonly message: string; readonly frames: readonly string[] } | undefined;
     }
-  /** An actor is not shown, because of `ACTORS_MAX` or `PATH_LENGTH_MAX`. */
-  | { readonly type: 'full' };
+  /** An actor is not shown. `limit` stands for `ACTORS_MAX` and `PATH_LENGTH_MAX`. */
+  | { readonly type: 'omitted'; readonly why: Omission };
+
+export type Omission = 'limit' | 'xstate6';
 
 export type InspectorFrame =
   | { readonly type: 'watch'; readonly paths: readonly string[] }

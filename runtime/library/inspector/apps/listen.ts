@@ -14,12 +14,17 @@ import { write } from '../server/websocket-router.ts';
 import type { Session } from '../session.ts';
 import { AppSource } from './app-source.ts';
 import { framesSchema } from './frames.schema.ts';
-import { ACTORS_MAX, APPS_PORT, LOOPBACK, type AppFrame } from './frames.types.ts';
+import { ACTORS_MAX, APPS_PORT, LOOPBACK, type AppFrame, type Omission } from './frames.types.ts';
 
 const APPS_MAX = 64;
 const MESSAGE_BYTES_MAX = 4 * 1024 * 1024;
 /** An app retries every two seconds, so each notice is given once. */
 const NOTICES_MAX = 100;
+
+const OMISSIONS: Readonly<Record<Omission, string>> = {
+  limit: `it runs more than ${ACTORS_MAX}, or they are nested too deeply`,
+  xstate6: 'XState 6 is not supported yet',
+};
 
 export type ListenOptions = Exclude<InspectorOptions['listen'], boolean | undefined>;
 type Notify = (text: string) => void;
@@ -99,10 +104,8 @@ function serveApp(socket: WebSocket, session: Session, notify: Notify): void {
       const source = new AppSource(frame.name, (own) => write(socket, JSON.stringify(own)));
       app ??= { source, allowSend: frame.allowSend };
     } else if (app === undefined) throw new Error('It did not say its name.');
-    else if (frame.type === 'full')
-      notify(
-        `Some actors of ${name} are not shown: it runs over ${ACTORS_MAX}, or they are nested too deeply.`,
-      );
+    else if (frame.type === 'omitted')
+      notify(`Some actors of ${app.source.path} are not shown: ${OMISSIONS[frame.why]}.`);
     else {
       name ??= session.addApp(app.source, app.allowSend);
       app.source.take(frame);

@@ -9,7 +9,7 @@ import { acceptedBy } from '../recorder/accepted.ts';
 import { ChartRegistry, machineOfSnapshot, type KnownChart } from '../recorder/chart-registry.ts';
 import { eventDetail, shownOutput } from '../recorder/redact.ts';
 import { Connection } from './connection.ts';
-import { ACTORS_MAX, PATH_LENGTH_MAX, type InspectorFrame } from './frames.types.ts';
+import { ACTORS_MAX, PATH_LENGTH_MAX, type InspectorFrame, type Omission } from './frames.types.ts';
 import { contextFor, errorFor, srcFor, timersBySource } from './reported-data.ts';
 
 /** A machine that takes more transitions for one event is in a loop. */
@@ -59,19 +59,22 @@ export class Reporter {
   /** The actors that have been active since the last flush. */
   readonly #touched = new Set<Tracked>();
   /** What the present connection knows and wants. */
-  #sentCharts = new Set<string>();
+  readonly #sentCharts = new Set<string>();
   #watched: readonly string[] = [];
-  #isFull = false;
+  /** Why actors have been left out. */
+  readonly #omissions = new Set<Omission>();
 
   constructor(url: string, app: { readonly name: string; readonly allowSend: boolean }) {
     this.#connection = new Connection(url, {
       introduce: () => {
-        [this.#sentCharts, this.#watched, this.#isFull] = [new Set(), [], false];
+        this.#sentCharts.clear();
+        this.#watched = [];
         this.#connection.send({ type: 'hello', ...app });
+        for (const why of this.#omissions) this.#connection.send({ type: 'omitted', why });
         for (const one of this.#running.values()) this.#sendLate(one);
       },
       receive: (frame) => this.#receive(frame, app.allowSend),
-      hasActors: () => this.#running.size > 0,
+      hasActors: () => this.#running.size + this.#omissions.size > 0,
     });
     this.#connection.start();
   }
@@ -85,6 +88,8 @@ export class Reporter {
   };
 
   #see(seen: InspectionEvent): void {
+    // XState 5 declares this type, but never sends it.
+    if (seen.type === '@xstate.transition') return this.#omit('xstate6');
     const known = this.#tracked.get(seen.actorRef);
     if (seen.type === '@xstate.event') {
       if (seen.event.type === 'xstate.init') this.#start(known ?? this.#track(seen.actorRef));
@@ -101,6 +106,14 @@ export class Reporter {
     // A custom action can send to another actor before XState reports anything else of its step.
     else if (seen.type === '@xstate.action' && !seen.action.type.startsWith('xstate.'))
       this.#begin(known);
+  }
+
+  #omit(why: Omission): void {
+    if (this.#omissions.has(why)) return;
+    this.#omissions.add(why);
+    this.#connection.send({ type: 'omitted', why });
+    this.#connection.start();
+    this.#connection.flush();
   }
 
   #track(actor: object): Tracked {
@@ -144,8 +157,7 @@ export class Reporter {
     while (this.#running.has(path)) path = `${wanted}~${++first.namesakes}`;
 
     if (this.#running.size >= ACTORS_MAX || path.length > PATH_LENGTH_MAX) {
-      if (!this.#isFull) this.#connection.send({ type: 'full' });
-      this.#isFull = true;
+      this.#omit('limit');
       return false;
     }
     Object.assign(one, { path, src: srcFor(actor), chart: machine && this.#charts.of(machine) });

@@ -11,6 +11,7 @@ import {
   earlierLog,
   editorUrl,
   go,
+  appsUrl,
   hasCluster,
   hasMesh,
   lastSeenMs,
@@ -312,6 +313,7 @@ function applyAll(message: Extract<ServerMessage, { type: 'all' }>): void {
     recording.value = message.recording ?? null;
     hasMesh.value = message.hasMesh === true;
     hasCluster.value = message.hasCluster === true;
+    appsUrl.value = message.appsUrl;
     const isForbiddenPage = !seesAll.value && route.value.page !== homePage.value;
     if ((hasMesh.value && location.hash === '') || isForbiddenPage) {
       history.replaceState(null, '', `#/${homePage.value}`);

@@ -49,6 +49,8 @@ export const seesAll = signal(true);
 export const hasMesh = signal(false);
 /** Whether the tree has keyed actors. */
 export const hasCluster = signal(false);
+/** The address to which apps can connect. */
+export const appsUrl = signal<string | undefined>(undefined);
 /** Whether the tree records flows. */
 export const hasFlows = signal(false);
 export const cluster = signal<ClusterView | undefined>(undefined);

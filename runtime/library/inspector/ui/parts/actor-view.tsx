@@ -1,5 +1,6 @@
 import {
   actors,
+  appsUrl,
   charts,
   details,
   isPaused,
@@ -23,15 +24,16 @@ import { Icon } from './icon.tsx';
 import { PastBanner, RecordingScrubber, Scrubber } from './scrubber.tsx';
 import { Status, shownStatus } from './status.tsx';
 import { SupervisorView } from './supervisor-view.tsx';
+import { WaitingForApp } from './waiting.tsx';
 
-const WITHOUT_CHART: Readonly<Record<Exclude<ActorRow['kind'], 'supervisor'>, string>> = {
-  app: 'This is a connected app. Select one of its actors.',
+const WITHOUT_CHART: Readonly<Record<Exclude<ActorRow['kind'], 'supervisor' | 'app'>, string>> = {
   worker: 'This actor is a promise, a callback or a reducer, so it has no statechart.',
   own: 'This actor is an effect invoked by a state machine, so it has no statechart.',
 };
 
 function Picture({ shown, row }: { readonly shown: ActorDetails; readonly row?: ActorRow }) {
   if (row?.kind === 'supervisor') return <SupervisorView shown={shown} />;
+  if (row?.kind === 'app') return <Overview app={row.path} />;
   const drawn = shown.machine === null ? undefined : charts.value.get(shown.machine);
   // An actor that failed to start has no recorded machine, whatever its logic is.
   if (shown.machine === null && row?.kind === 'worker' && row.status !== 'running')
@@ -82,7 +84,9 @@ function Picture({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
 function Absent({ path }: { readonly path: string | null }) {
   return (
     <section class="panel view" aria-label={path === null ? 'Overview' : 'Statechart'}>
-      {path === null ? (
+      {path === null && appsUrl.value && actors.value.size === 0 ? (
+        <WaitingForApp url={appsUrl.value} />
+      ) : path === null ? (
         <Overview />
       ) : isEndedGroup(path) ? (
         <Empty title="Ended actors">
@@ -194,18 +198,25 @@ function List({ title, rows, count }: ListProps) {
 /**
  * Shown while no actor is selected: totals for the tree, and the most restarted and busiest actors.
  */
-function Overview() {
-  const all = overviewOf(shownActors.value.values());
+function Overview({ app }: { readonly app?: string }) {
+  const isOwn = ({ path, kind }: ActorRow): boolean =>
+    kind !== 'app' && (app === undefined || path.startsWith(`${app}/`));
+  const rows = [...shownActors.value.values()].filter(isOwn);
+  const all = overviewOf(rows);
   // Restarts count even if their actors are hidden.
-  const { restarts, crashed, restarted } = overviewOf(actors.value.values());
+  const { restarts, crashed, restarted } = overviewOf(actors.value.values().filter(isOwn));
   return (
     <div class="overview">
       <dl class="figures">
-        <Figure name="actors" value={String(shownActors.value.size)} />
-        <Figure name="supervisors" value={String(all.supervisors)} />
+        <Figure name="actors" value={String(rows.length)} />
         <Figure name="state machines" value={String(all.machines)} />
-        <Figure name="restarts" value={String(restarts)} isHot={restarts > 0} />
-        <Figure name="crashed" value={String(crashed)} isHot={crashed > 0} />
+        {all.supervisors > 0 && (
+          <>
+            <Figure name="supervisors" value={String(all.supervisors)} />
+            <Figure name="restarts" value={String(restarts)} isHot={restarts > 0} />
+            <Figure name="crashed" value={String(crashed)} isHot={crashed > 0} />
+          </>
+        )}
       </dl>
       <div class="lists">
         <List

@@ -1,6 +1,7 @@
 import { useEffect } from 'preact/hooks';
 import {
   actors,
+  appsUrl,
   filterTest,
   go,
   hasCluster,
@@ -122,6 +123,7 @@ const bottomOf = ({ scrollTop, clientHeight }: HTMLElement): number => scrollTop
 
 /** The supervision tree. Only visible rows are rendered. */
 export function Tree() {
+  const whyNone = appsUrl.value ? 'No app is connected' : 'Loading the tree…';
   const allRows = rows.value;
   const { box, first, last, onScroll } = useWindow(allRows.length, ROW_HEIGHT);
   const subject = selectedPath.value;
@@ -152,9 +154,7 @@ export function Tree() {
       </div>
 
       {allRows.length === 0 && (
-        <Empty
-          title={actors.value.size === 0 ? 'Loading the tree…' : 'No actors match the filter'}
-        />
+        <Empty title={actors.value.size === 0 ? whyNone : 'No actors match the filter'} />
       )}
       <div
         class="list"

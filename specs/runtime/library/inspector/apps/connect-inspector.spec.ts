@@ -276,10 +276,17 @@ describe('connectInspector', () => {
     const machines = [item(), item()];
     for (let count = 0; count < 10_000; count++)
       createActor(machines[count % 2], { inspect }).start();
-    await has('"full"');
+    await has('"omitted"');
     const counts = Object.groupBy(messages.flatMap(JSON.parse), ({ type }) => type);
     expect(counts.chart).toHaveLength(1);
     expect(new Set(counts.start.map(({ path }) => path)).size).toBe(10_000);
+  });
+
+  it('says that it cannot show the actors of XState 6', async () => {
+    at.connect('next')({ type: '@xstate.transition', actorRef: {} });
+    await eventually(async () =>
+      expect((await at.log()).map(({ text }) => text).join()).toContain('XState 6'),
+    );
   });
 
   it('survives data that throws when it is read', async () => {
