@@ -2,8 +2,9 @@
 import { createRequire } from 'node:module';
 import type { Page } from 'playwright-core';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { createMachine, initialTransition, transition } from 'xstate';
+import { createMachine, initialTransition, stateIn, transition } from 'xstate';
 import { MACHINES } from '../../runtime/built-in-machines/catalog.ts';
+import { detailedChartOf } from '../../runtime/library/charts/action-text.ts';
 import { chartOf } from '../../runtime/library/charts/chart.ts';
 import { sequenceDiagramOf } from '../../runtime/library/testing/explore/counterexample.ts';
 import { pictureOf } from '../../runtime/library/charts/layout/layout.ts';
@@ -12,6 +13,7 @@ import { svgOf } from '../../runtime/library/charts/svg.ts';
 import { pathMermaid } from '../../runtime/library/testing/model-paths.ts';
 import { flowToMermaid } from '../../runtime/library/inspector/ui/flows/flow-diagram.ts';
 import { openPage } from '../support/browser.ts';
+import { chartFamilies } from '../support/chart-pairs.ts';
 import { needs } from '../support/needs.ts';
 
 const NAMES = [
@@ -124,7 +126,8 @@ describe('exports', needs('chromium'), () => {
     async (names) => {
       const machine = machineOf(names);
       const { texts, boxes } = await render(mermaidOf(chartOf(machine)));
-      const wanted = names.map(plain).flatMap((name) => [name, `${name} [${name}]`]);
+      const titleOf = (name) => (name.includes('\n') ? JSON.stringify(name) : name);
+      const wanted = names.flatMap((name) => [titleOf(name), `${plain(name)} [${plain(name)}]`]);
       expect(wanted.filter((text) => !texts.includes(text))).toEqual([]);
       // The root and the nested state count too.
       expect(boxes).toBe(names.length + 2);
@@ -168,8 +171,25 @@ describe('exports', needs('chromium'), () => {
 
   it('Mermaid reads every built-in machine, and rejects a name that is not escaped', async () => {
     for (const { load } of Object.values(MACHINES))
-      expect(await parse(mermaidOf(chartOf(await load())))).toMatch(/^state/);
+      expect(await parse(mermaidOf(detailedChartOf(await load())))).toMatch(/^state/);
     await expect(parse('stateDiagram-v2\n  [*] --> in-review\n')).rejects.toThrow(/error on line/);
+  });
+
+  it('Mermaid reads a machine with each fact, and draws histories and reentry', async () => {
+    const machines = [...chartFamilies(1)].flatMap((family) => family.machines);
+    await page.evaluate(
+      (sources) => Promise.all(sources.map((text) => globalThis.mermaid.parse(text))),
+      machines.map((machine) => mermaidOf(detailedChartOf(machine))),
+    );
+
+    const a = { tags: 'busy', on: { go: { target: 'a', reenter: true, guard: stateIn('a') } } };
+    const states = { a, near: { type: 'history' }, far: { history: 'deep', target: 'a' } };
+    const { texts } = await render(
+      mermaidOf(detailedChartOf(createMachine({ initial: 'a', states }))),
+    );
+    expect(texts).toEqual(
+      expect.arrayContaining(['H near', 'H* far', 'default', '#busy', 'go (reenter) [stateIn(a)]']),
+    );
   });
 
   it('the SVG is well-formed, even with control characters', async () => {
@@ -181,6 +201,6 @@ describe('exports', needs('chromium'), () => {
       },
       svgOf(chart, pictureOf(chart)),
     );
-    expect(keys).toEqual(expect.arrayContaining([...NAMES[3], 'bell\ufffd', 'half\ufffd']));
+    expect(keys).toEqual(expect.arrayContaining([...NAMES[3], '"bell\\u0007"', '"half\\ud83d"']));
   });
 });

@@ -22,8 +22,10 @@ export interface ChartTransition {
   /** The ids of the target states. Empty for a targetless transition. */
   readonly targets: readonly string[];
   readonly guard?: string;
-  /** `guard` with the source text of its inline functions. Present only if it has any. */
+  /** `guard` with its arguments and the source text of its inline functions. Present only if it differs. */
   readonly guardSource?: string;
+  /** Whether the transition exits and re-enters its source. Only in a chart for display. */
+  readonly reenter?: boolean;
   readonly actions: readonly string[];
   /** The event and guard for display: `deployment.ended [isNewer]`, `after 5 s`. */
   readonly label: string;
@@ -36,6 +38,14 @@ export interface ChartState {
   readonly type: 'atomic' | 'compound' | 'parallel' | 'final' | 'history';
   /** The id of the initial child state. */
   readonly initial?: string;
+  /** The actions of the transition to `initial`. This and the next three fields are only in a chart for display. */
+  readonly initialActions?: readonly string[];
+  /** The kind of a history state. */
+  readonly history?: 'shallow' | 'deep';
+  /** The ids of the states that a history state enters while it is empty. */
+  readonly historyTargets?: readonly string[];
+  /** The output of a final state or of the machine, as text. */
+  readonly output?: string;
   readonly description?: string;
   readonly tags: readonly string[];
   /** Action names. */
@@ -53,23 +63,24 @@ export interface Chart {
   readonly root: ChartState;
 }
 
-type Describe = (action: unknown, name: string) => string;
-
-/** Without `describe`, the result is the same for every `provide()` of a machine, because they share its definition. */
-export function chartOf(machine: AnyStateMachine, describe: Describe = (_, name) => name): Chart {
-  return { name: machine.id, root: stateOf(machine.root, describe) };
+/**
+ * The result is the same for every `provide()` of a machine. Releases store and compare it, so a
+ * new fact belongs in `detailedChartOf`: here it would make every machine look changed.
+ */
+export function chartOf(machine: AnyStateMachine): Chart {
+  return { name: machine.id, root: stateOf(machine.root) };
 }
 
 /** The answer to the page's request for a chart. The page computes the layout. */
 export const drawnChart = (chart: Chart | undefined) => chart && { chart };
 
-const idOf = (node: AnyStateNode): string => node.path.join('.');
+export const idOf = (node: AnyStateNode): string => node.path.join('.');
 
 /** `index` is the transition's position among the state's transitions for `event`. */
 const transitionId = (source: AnyStateNode, event: string, index: number): string =>
   `${idOf(source)}|${event}|${index}`;
 
-function stateOf(node: AnyStateNode, describe: Describe): ChartState {
+function stateOf(node: AnyStateNode): ChartState {
   const [initial] = node.type === 'compound' ? (node.initial?.target ?? []) : [];
   return {
     id: idOf(node),
@@ -78,17 +89,17 @@ function stateOf(node: AnyStateNode, describe: Describe): ChartState {
     ...(initial === undefined ? {} : { initial: idOf(initial) }),
     ...(node.description === undefined ? {} : { description: node.description }),
     tags: [...node.tags],
-    entry: actionNames(node.entry, describe),
-    exit: actionNames(node.exit, describe),
+    entry: actionNames(node.entry),
+    exit: actionNames(node.exit),
     invokes: node.invoke.map((invoked) => effectName(invoked) ?? 'inline'),
-    transitions: transitionsOf(node, describe),
-    states: Object.values(node.states).map((child) => stateOf(child, describe)),
+    transitions: transitionsOf(node),
+    states: Object.values(node.states).map((child) => stateOf(child)),
   };
 }
 
 type Definition = NonNullable<AnyStateNode['always']>[number];
 
-function transitionsOf(node: AnyStateNode, describe: Describe): ChartTransition[] {
+function transitionsOf(node: AnyStateNode): ChartTransition[] {
   const rows: [string, readonly Definition[]][] = [
     ['', node.always ?? []],
     ...[...node.transitions].map(([event, list]): [string, Definition[]] => [event, list]),
@@ -105,7 +116,7 @@ function transitionsOf(node: AnyStateNode, describe: Describe): ChartTransition[
         targets: (one.target ?? []).map(idOf),
         ...(guard === undefined ? {} : { guard }),
         ...(guardSource === undefined || guardSource === guard ? {} : { guardSource }),
-        actions: actionNames(one.actions, describe),
+        actions: actionNames(one.actions),
         label: guard === undefined ? trigger : `${trigger} [${guard}]`,
       };
     });
@@ -122,22 +133,64 @@ export const guardOf = ({ guard, guardSource }: ChartTransition): string | undef
 
 /** A transition with its place among those that compete for its event. */
 export interface OrderedTransition extends ChartTransition {
-  /** Such as `#1` or `[else]`, after a space. */
+  /** Such as `#1`, `[else]` or `(reenter)`, after a space. */
   readonly order?: string;
 }
 
-/** Adds the order for display. It is derived, so that saved charts show it too. */
+/** Adds the order, and a history's default transition, for display. They are derived, so that saved charts show them too. */
 export function withOrder(state: ChartState): ChartState {
   const transitions = state.transitions.map((transition): OrderedTransition => {
     const rivals = state.transitions.filter(({ event }) => event === transition.event);
-    if (rivals.length === 1) return transition;
-
     const index = rivals.indexOf(transition);
     const fallback = rivals.findIndex(({ guard }) => guard === undefined);
     const number = ` #${index + 1}${fallback >= 0 && index > fallback ? ' (never)' : ''}`;
-    return { order: index > 0 && index === fallback ? ' [else]' : number, ...transition };
+    const place = rivals.length === 1 ? '' : index > 0 && index === fallback ? ' [else]' : number;
+    return { order: `${place}${transition.reenter ? ' (reenter)' : ''}`, ...transition };
   });
+
+  const { id: source, historyTargets: targets } = state;
+  const id = `${source}|default`;
+  if (targets)
+    transitions.push({
+      id,
+      kind: 'always',
+      event: '',
+      source,
+      targets,
+      actions: [],
+      label: 'default',
+    });
   return { ...state, transitions, states: state.states.map(withOrder) };
+}
+
+/** Quotes a name that has invisible characters, or that could be taken for a chart's own notation. */
+export const quoted = (name: string): string =>
+  /^ | $|[^\S ]|[\p{Cc}\p{Cs},]| [ [/#]|^(?:always$|else$|after |H\*? |(?:done|error)\()/u.test(
+    name,
+  )
+    ? JSON.stringify(name).replace(
+        /(?<= ) |[^\S ]|\p{Cc}/gu,
+        (one) => `\\u{${one.charCodeAt(0).toString(16)}}`,
+      )
+    : name;
+
+/** A state's name for display. That of a history follows `H` or `H*`. */
+export const titleOf = ({ key, history }: ChartState, name = quoted(key)): string =>
+  history ? `H${history === 'deep' ? '*' : ' '} ${name}` : name;
+
+/** One line for each kind of thing that a state has or does, besides its transitions. */
+export function rowsOf(state: ChartState, format = (action: string) => action): string[] {
+  const rows = {
+    '#': state.tags.map(quoted),
+    'entry / ': state.entry.map(format),
+    'initial / ': state.initialActions?.map(format) ?? [],
+    'exit / ': state.exit.map(format),
+    'invoke ': state.invokes,
+    'output ': state.output === undefined ? [] : [state.output],
+  };
+  return Object.entries(rows).flatMap(([word, names]) =>
+    names.length > 0 ? [word + names.join(', ')] : [],
+  );
 }
 
 /** The transition's label for display, with its order and the source text of an inline guard. */
@@ -169,22 +222,18 @@ const typeOf = (thing: unknown): string | undefined => {
 };
 
 /** Action names. An unnamed built-in action is listed by its kind, such as `assign`. */
-function actionNames(actions: readonly unknown[], describe: Describe): string[] {
+function actionNames(actions: readonly unknown[]): string[] {
   return actions.flatMap((action) => {
     const type = typeOf(action) ?? 'inline';
     if (isAfterAction(action, type)) return [];
-    return [describe(action, type.replace(/^xstate\./, ''))];
+    return [type.replace(/^xstate\./, '')];
   });
 }
 
-const isAfterAction = (action: unknown, type: string): boolean =>
-  AFTER_ACTIONS.has(type) && JSON.stringify(action, functionFields).includes('xstate.after');
-
-/** A built-in action is a function with its arguments as fields. */
-function functionFields(_: string, value: unknown): unknown {
-  if (typeof value === 'bigint') return String(value);
-  return typeof value === 'function' ? Object.fromEntries(Object.entries(value)) : value;
-}
+const isAfterAction = (action: unknown, type: string): boolean => {
+  const { id, sendId, event } = Object(action);
+  return AFTER_ACTIONS.has(type) && [id, sendId, event?.type].join().includes('xstate.after');
+};
 
 /** Formats combined guards as `and(a, not(b))`. JavaScript names an inline function after its field, `guard`. */
 function guardLabel(guard: unknown, showsSource = false): string | undefined {
@@ -198,7 +247,7 @@ function guardLabel(guard: unknown, showsSource = false): string | undefined {
   return isInline && showsSource ? bodyOf(String(guard)) : short;
 }
 
-const SOURCE_LENGTH_MAX = 300;
+export const SOURCE_LENGTH_MAX = 300;
 
 /** A function's body on one line, without comments, and without braces if it only returns a value. */
 export function bodyOf(source: string, lengthMax = SOURCE_LENGTH_MAX): string {

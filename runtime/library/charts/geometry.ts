@@ -46,6 +46,8 @@ export interface Layout extends Size {
   readonly states: readonly PlacedState[];
   readonly edges: readonly PlacedEdge[];
   readonly isFocus?: true;
+  /** Whether actions, invocations and tags are left out. */
+  readonly isBrief?: boolean;
 }
 
 /** The scale at which event names are 9 px high. */
@@ -60,6 +62,9 @@ export const viewBoxOf = ({ width, height }: Size): string =>
 
 /** The corner radius. */
 export const RADIUS = 5;
+
+/** The circle around the `H` that begins the title of a history state. It is also the round end of its box. */
+export const historyMarkOf = ({ x, y }: Point) => ({ cx: fixed(x + 12), cy: fixed(y + 12), r: 12 });
 
 /** The inner box of a final state. */
 export const inset = ({ x, y, width, height }: Box): Box => ({

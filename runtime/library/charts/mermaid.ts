@@ -1,7 +1,9 @@
 /** Formats a chart as a Mermaid state diagram, which Git hosts and editors can render. */
 import {
   captionOf,
+  rowsOf,
   statesOf,
+  titleOf,
   withOrder,
   type Chart,
   type ChartState,
@@ -14,7 +16,7 @@ export function mermaidOf({ name, root: unordered }: Chart): string {
   const aliases = aliasesOf(root);
   const aliasOf = (id: string): string => aliases.get(id) ?? '';
   const blockOf = (state: ChartState): string[] => {
-    const head = `state "${stateText(state.key)}" as ${aliasOf(state.id)}`;
+    const head = `state "${stateText(titleOf(state))}" as ${aliasOf(state.id)}`;
     const inside = state.states.flatMap((child, index) => [
       ...(state.type === 'parallel' && index > 0 ? ['--'] : []),
       ...blockOf(child),
@@ -82,13 +84,15 @@ export const stateText = (text: string): string =>
     )
     .trim() || '#32;';
 
-/** One line for the description, and each entry action, exit action, invocation and targetless transition of a state. */
+/** One line for the description, each kind of action, and each targetless transition of a state. */
 export function notesOf(state: ChartState): string[] {
+  const { type, history, states } = state;
+  // Otherwise the title or the dividers between regions show the type.
+  const isUnmarked = type === 'history' ? !history : type === 'parallel' && states.length < 2;
   return [
+    ...(isUnmarked ? [`(${type})`] : []),
     ...(state.description ? [state.description] : []),
-    ...state.entry.map((action) => `entry / ${action}`),
-    ...state.exit.map((action) => `exit / ${action}`),
-    ...state.invokes.map((actor) => `invoke ${actor}`),
+    ...rowsOf(state),
     ...state.transitions.filter(({ targets }) => targets.length === 0).map(effectOf),
   ];
 }

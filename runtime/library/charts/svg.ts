@@ -4,7 +4,16 @@
  * page can highlight them.
  */
 import type { Chart } from './chart.ts';
-import { RADIUS, fixed, initialMarkOf, inset, pathOf, viewBoxOf, xmlText } from './geometry.ts';
+import {
+  RADIUS,
+  fixed,
+  historyMarkOf,
+  initialMarkOf,
+  inset,
+  pathOf,
+  viewBoxOf,
+  xmlText,
+} from './geometry.ts';
 import type { Box, Layout, PlacedEdge, PlacedLine, PlacedState } from './geometry.ts';
 import { PADDING, TITLE } from './layout/text.ts';
 
@@ -13,11 +22,11 @@ svg { --ink: #17202b; --soft: #5b6775; --line: #93a0b0; --box: #fff; --group: #f
   font: 10px ui-monospace, 'DejaVu Sans Mono', monospace; background: var(--box); }
 @media (prefers-color-scheme: dark) { svg { --ink: #e6ebf2; --soft: #a3b0c0; --line: #6d7a8a;
   --box: #161b22; --group: #1c232d; --bad: #ff9d94; } }
-.state > rect { fill: var(--box); stroke: var(--line); }
+.state > rect, .state > circle { fill: var(--box); stroke: var(--line); }
 .state.group > rect { fill: var(--group); }
 .state.parallel > rect { stroke-dasharray: 5 3; }
 .state.final > rect + rect { fill: none; }
-.key { fill: var(--ink); font-weight: 700; font-size: 12px; }
+.key { fill: var(--ink); font-weight: 700; font-size: 12px; white-space: pre; }
 .note { fill: var(--soft); white-space: pre; }
 .description { font-style: italic; }
 .edge path { fill: none; stroke: var(--line); }
@@ -53,10 +62,11 @@ const textsOf = (box: Box & { readonly lines: readonly PlacedLine[] }): string[]
 
 function stateMarkup({ state, title, isInitial, ...box }: PlacedState): string[] {
   const { dot, d } = initialMarkOf(box);
+  const { cx, cy, r } = historyMarkOf(box);
   const classes = ['state', state.type, ...(state.states.length > 0 ? ['group'] : [])].join(' ');
   return [
     `<g class="${classes}" data-state="${escaped(state.id)}">`,
-    rect(box),
+    state.history ? `${rect(box, r)}<circle cx="${cx}" cy="${cy}" r="${r}"/>` : rect(box),
     ...(state.type === 'final' ? [rect(inset(box))] : []),
     `<text class="key" x="${fixed(box.x + PADDING)}" y="${fixed(box.y + TITLE.height - 2)}">${escaped(title)}</text>`,
     ...textsOf(box),
@@ -66,8 +76,8 @@ function stateMarkup({ state, title, isInitial, ...box }: PlacedState): string[]
   ];
 }
 
-const rect = ({ x, y, width, height }: Box): string =>
-  `<rect x="${fixed(x)}" y="${fixed(y)}" width="${fixed(width)}" height="${fixed(height)}" rx="${RADIUS}"/>`;
+const rect = ({ x, y, width, height }: Box, radius = RADIUS): string =>
+  `<rect x="${fixed(x)}" y="${fixed(y)}" width="${fixed(width)}" height="${fixed(height)}" rx="${radius}"/>`;
 
 function edgeMarkup({ transitions, points, label }: PlacedEdge): string {
   const path = `<path d="${pathOf(points)}" marker-end="url(#arrow)"/>`;

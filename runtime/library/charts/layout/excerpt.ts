@@ -41,9 +41,9 @@ function pruned(root: ChartState, drawn: ReadonlySet<string>): ChartState {
     ),
   );
 
-  const namesIn = ({ id, key, type, states }: ChartState, prefix = ''): ChartState[] => {
+  const namesIn = ({ id, key, type, history, states }: ChartState, prefix = ''): ChartState[] => {
     const empty = { tags: [], entry: [], exit: [], invokes: [], transitions: [], states: [] };
-    const name = { id, key: `${prefix}${key}`, type, ...empty };
+    const name = { id, key: `${prefix}${key}`, type, ...(history && { history }), ...empty };
     return [
       ...(targets.has(id) ? [name] : []),
       ...states.flatMap((child) => namesIn(child, `${key}.`)),

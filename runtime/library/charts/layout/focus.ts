@@ -2,17 +2,18 @@
  * Lays out some states with their neighbours: incoming transitions on the left, outgoing ones on the
  * right. It needs no layout engine, so it suits a chart of any size.
  */
-import { withOrder, type Chart, type ChartState } from '../chart.ts';
+import { titleOf, withOrder, type Chart, type ChartState } from '../chart.ts';
 import { READABLE, scaleIn } from '../geometry.ts';
 import type { Layout, PlacedEdge, PlacedState, Size } from '../geometry.ts';
 import { bestOf } from './place.ts';
 import { arrowsOf, lineagesOf, transitionsIn, type Arrow } from './plan.ts';
-import { headOf, labelOf, linesOf, nameOf, notesOf } from './text.ts';
+import { headOf, labelOf, linesOf, nameOf, notesOf, type Detail } from './text.ts';
 
 const GAP = 6;
 const LEAD = 16;
 /** What has arrows. The view shows less until it is readable. Transitions without an arrow are listed. */
 const SIDES = ['both', 'outgoing', 'brief', 'none'] as const;
+const isBrief = (sides: string): boolean => sides === 'brief' || sides === 'none';
 const COLUMNS = [1, 2, 3, 4, 5];
 
 /** `ids` are the states to show, outermost first. */
@@ -20,15 +21,11 @@ export function focusOf(chart: Chart, ids: readonly string[], room: Size): Layou
   const root = withOrder(chart.root);
   const lineages = lineagesOf(root);
   const arrows = arrowsOf(transitionsIn(root)).filter(({ from, to }) => from !== to);
-  const rowOf = ({ transitions }: Arrow, id: string, sibling: ChartState, isBrief: boolean) => {
-    const title = nameOf(id, sibling) || 'any state';
-    const box = {
-      ...headOf(title, []),
-      state: lineages.get(id)?.at(-1) ?? root,
-      title,
-      isNeighbour: true,
-    };
-    const label = labelOf(transitions.flatMap((one) => linesOf(one, isBrief)));
+  const rowOf = ({ transitions }: Arrow, id: string, sibling: ChartState, detail: Detail) => {
+    const state = lineages.get(id)?.at(-1) ?? root;
+    const title = titleOf(state, nameOf(id, sibling) || 'any state');
+    const box = { ...headOf(title, []), state, title, isNeighbour: true };
+    const label = labelOf(transitions.flatMap((one) => linesOf(one, detail)));
     return { transitions, box, label, height: Math.max(box.height, label.height) + GAP };
   };
   type Row = ReturnType<typeof rowOf>;
@@ -41,12 +38,12 @@ export function focusOf(chart: Chart, ids: readonly string[], room: Size): Layou
     const entered = (to: string) => to === id || lineages.get(to)?.at(-1)?.initial === id;
     const incoming = sides === 'both' ? drawn.filter(({ to }) => entered(to)) : [];
     const listed = transitions.filter((t) => !outgoing.some((one) => one.transitions.includes(t)));
-    const title = nameOf(id) || root.key;
-    const isBrief = sides === 'brief' || sides === 'none';
-    const notes = notesOf(state, listed, isBrief);
+    const title = titleOf(state, nameOf(id) || root.key);
+    const detail = isBrief(sides) ? 'brief' : 'tight';
+    const notes = notesOf(state, listed, detail);
     const rows = [
-      incoming.map((a) => rowOf(a, a.from, state, isBrief)),
-      outgoing.map((a) => rowOf(a, a.to, state, isBrief)),
+      incoming.map((a) => rowOf(a, a.from, state, detail)),
+      outgoing.map((a) => rowOf(a, a.to, state, detail)),
     ];
     const heights = rows.map((side) => side.reduce((sum, row) => sum + row.height, 0));
     return { state, title, notes, rows, heights, isLeaf };
@@ -144,7 +141,7 @@ export function focusOf(chart: Chart, ids: readonly string[], room: Size): Layou
   const shown = ['', ...ids].flatMap((id) => lineages.get(id)?.at(-1) ?? []);
   const all = SIDES.flatMap((sides) => {
     const blocks = [...new Set(shown)].map((state) => blockOf(state, sides));
-    return COLUMNS.map((count) => draw(blocks, count));
+    return COLUMNS.map((count) => ({ ...draw(blocks, count), isBrief: isBrief(sides) }));
   });
   const focus = all.find((layout) => scaleIn(room, layout) >= READABLE);
   return focus ?? bestOf(all, (layout) => scaleIn(room, layout));

@@ -1,10 +1,10 @@
 /** Chooses the layout of a chart for the space that is available, in Node or in the browser. */
 import { withOrder, type Chart, type ChartState } from '../chart.ts';
 import { READABLE, scaleIn, type Box, type Layout, type Point, type Size } from '../geometry.ts';
-import { areaNeeded, bestOf, packedShape, shapesOf, type Detail, type Shape } from './place.ts';
+import { areaNeeded, bestOf, packedShape, shapesOf, type Shape } from './place.ts';
 import { planOf, transitionsIn, type Arrows } from './plan.ts';
 import { cross, routesOf } from './route.ts';
-import { labelOf, linesOf } from './text.ts';
+import { labelOf, linesOf, type Detail } from './text.ts';
 
 /** Dagre would take many seconds for more arrows. A chart that needs more has none, and lists its transitions. */
 const ARROWS_MAX = 250;
@@ -52,7 +52,11 @@ const bestIn = (room: Size, shapes: readonly Shape[]): Shape =>
     return ((scale >= READABLE ? 10 : 1) * Math.min(scale, 1.05 + scale / 20)) / (1 + shape.cost);
   });
 
-const routed = (shape: Shape): Layout => ({ ...shape, edges: routesOf(shape) });
+const routed = (shape: Shape, detail?: Detail): Layout => ({
+  ...shape,
+  edges: routesOf(shape),
+  isBrief: detail === 'brief',
+});
 
 /** The room in the units of a chart that is just readable. */
 const unitsOf = ({ width, height }: Size): Size => ({
@@ -79,7 +83,7 @@ export function fittedLayout(
   room: Size,
   pinned: readonly string[],
 ): Layout | undefined {
-  let best: { shape: Shape; cost: number } | undefined;
+  let best: { shape: Shape; detail: Detail; cost: number } | undefined;
   for (const { detail, fillMax, cost, arrows, stretches } of STYLES) {
     if (best && best.cost <= cost) break;
     const plan = planFor(root, arrows, pinned);
@@ -91,7 +95,7 @@ export function fittedLayout(
         .values()
         .map((stretch) => packedShape(root, plan, detail, unitsOf(room), stretch));
       const fitting = shapes.find((shape) => scaleIn(room, shape) >= READABLE);
-      const layout = fitting && routed(fitting);
+      const layout = fitting && routed(fitting, detail);
       if (layout && !isTangled(layout)) return layout;
       continue;
     }
@@ -99,9 +103,9 @@ export function fittedLayout(
     const shape = bestIn(room, shapesOf(root, plan, detail));
     const total = cost + shape.cost;
     if (scaleIn(room, shape) >= READABLE && total < (best?.cost ?? Infinity))
-      best = { shape, cost: total };
+      best = { shape, detail, cost: total };
   }
-  return best && routed(best.shape);
+  return best && routed(best.shape, best.detail);
 }
 
 interface Choice {
@@ -116,7 +120,7 @@ export function layoutIn(chart: Chart, room: Size, pinned: readonly string[] = [
   let layout = fittedLayout(root, room, pinned);
   if (!layout && transitionsIn(root).length <= SCROLLED_TRANSITIONS_MAX) {
     const shape = bestIn(room, shapesOf(root, planFor(root, 'most'), 'brief'));
-    if (scaleIn(room, shape) >= SCROLLED_MIN) layout = routed(shape);
+    if (scaleIn(room, shape) >= SCROLLED_MIN) layout = routed(shape, 'brief');
   }
 
   // A large chart has to be scrolled through anyway, so it may as well be complete.
@@ -135,11 +139,11 @@ export function layoutIn(chart: Chart, room: Size, pinned: readonly string[] = [
   return { isLarge: !layout, layout: () => (layout ??= routed(complete())) };
 }
 
-/** The layout of an exported picture, which leaves out no action. */
+/** The layout of an exported picture, which leaves out and shortens nothing. */
 export function pictureOf(chart: Chart, arrows?: Arrows): Layout {
   const root = withOrder(chart.root);
   return routed(
-    bestIn({ width: 1_600, height: 1_200 }, shapesOf(root, planFor(root, arrows), 'roomy')),
+    bestIn({ width: 1_600, height: 1_200 }, shapesOf(root, planFor(root, arrows), 'full')),
   );
 }
 
@@ -167,7 +171,7 @@ export function jsonLayoutOf(chart: Chart) {
         const { x, y } = boxById(to);
         const start = { x: from.x + from.width, y: from.y };
         const points = arrow?.points ?? [start, { x, y }];
-        const box = arrow?.label ?? { ...from, ...labelOf(linesOf(one, false)) };
+        const box = arrow?.label ?? { ...from, ...labelOf(linesOf(one, 'full')) };
         const label = { ...boxOf(box), text: one.label };
         edges.push(
           index > 0 ? { id: `${one.id}|${index}`, points } : { id: one.id, points, label },

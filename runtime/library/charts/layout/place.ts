@@ -4,11 +4,11 @@
  * be folded. That gives each state several shapes, from which its parent chooses.
  */
 import { Graph, layout } from '@dagrejs/dagre';
-import { statesOf, type ChartState } from '../chart.ts';
+import { statesOf, titleOf, type ChartState } from '../chart.ts';
 import { scaleIn, type Box, type PlacedState, type Point, type Size } from '../geometry.ts';
 import { anneal, type Tie } from './anneal.ts';
 import type { Arrow } from './plan.ts';
-import { cut, headOf, labelOf, linesOf, notesOf, type Text } from './text.ts';
+import { cut, headOf, labelOf, linesOf, notesOf, type Detail, type Text } from './text.ts';
 
 /** The gaps between rows, between neighbours in a row of states or labels, and inside a frame. */
 const GAPS = {
@@ -36,9 +36,6 @@ export interface Shape extends Size {
   readonly labels: readonly Label[];
 }
 
-/** From `tight` on, each level of detail saves space: smaller gaps, and then no actions. */
-export type Detail = 'roomy' | 'tight' | 'brief';
-
 export const bestOf = <T>(all: readonly T[], score: (one: T) => number): T =>
   all.reduce((best, one) => (score(one) > score(best) ? one : best));
 
@@ -61,7 +58,7 @@ function contentOf(state: ChartState, arrows: readonly Arrow[], detail: Detail) 
   const listed = state.transitions.filter(
     (one) => drawn.filter((other) => other === one).length < Math.max(1, one.targets.length),
   );
-  const notes = notesOf(state, listed, detail === 'brief');
+  const notes = notesOf(state, listed, detail);
 
   const isFirst = ({ id }: ChartState): boolean => id === state.initial;
   const children = state.states.toSorted((a, b) => Number(isFirst(b)) - Number(isFirst(a)));
@@ -71,10 +68,10 @@ function contentOf(state: ChartState, arrows: readonly Arrow[], detail: Detail) 
   const links = arrows.flatMap((arrow): Link[] => {
     const [v, w] = [arrow.from === state.id ? -1 : order.get(arrow.from), order.get(arrow.to)];
     if (v === undefined || w === undefined || v === w) return [];
-    const lines = arrow.transitions.flatMap((one) => linesOf(one, detail === 'brief'));
+    const lines = arrow.transitions.flatMap((one) => linesOf(one, detail));
     return [{ arrow, v, w, ...labelOf(lines) }];
   });
-  return { state, title: cut(state.key), notes, children, links };
+  return { state, title: cut(titleOf(state), detail), notes, children, links };
 }
 type Content = ReturnType<typeof contentOf>;
 
@@ -250,7 +247,7 @@ export function shapesOf(state: ChartState, arrows: readonly Arrow[], detail: De
     ];
   }
 
-  const gaps = GAPS[detail === 'roomy' ? detail : 'tight'];
+  const gaps = detail === 'full' || detail === 'roomy' ? GAPS.roomy : GAPS.tight;
   const options = children.map((child) => shapesOf(child, arrows, detail));
   const choices = [
     (one: Shape) => -one.width * one.height * (1 + 10 * one.cost),

@@ -1,12 +1,16 @@
 /** The text in a chart's boxes. Sizes assume a monospace font, so no browser is needed to measure it. */
 import {
   guardOf,
+  rowsOf,
   triggerOf,
   type ChartState,
   type ChartTransition,
   type OrderedTransition,
 } from '../chart.ts';
 import type { Line, PlacedLine, Size } from '../geometry.ts';
+
+/** Only `full` shortens no text. From `tight` on, each level saves space: smaller gaps, and then no actions. */
+export type Detail = 'full' | 'roomy' | 'tight' | 'brief';
 
 /** Character width and line height, in SVG user units. */
 export const TITLE = { width: 7.3, height: 18 } as const;
@@ -17,15 +21,18 @@ const WRAP_AT = 30;
 /** A part that is still longer is truncated. The page shows all of it in a tooltip. */
 const CHARACTERS_MAX = 44;
 
-export const cut = (text: string, most = CHARACTERS_MAX): string =>
-  text.length > most ? `${text.slice(0, most - 1).toWellFormed()}…` : text;
+export const cut = (text: string, detail?: Detail): string =>
+  text.length > CHARACTERS_MAX && detail !== 'full'
+    ? `${text.slice(0, CHARACTERS_MAX - 1).toWellFormed()}…`
+    : text;
 
 /** East Asian characters and emoji take two columns. A guard keeps one free for its ✗ mark. */
 const columnsOf = (text: string): number =>
   text.length + (text.match(/[\u1100-\u11ff\u2e80-\ud7af\uf900-\uffef]| \[/g)?.length ?? 0);
 
-/** Breaks a text at spaces or after dots and brackets, and truncates it after `linesMax` lines. */
-function wrap(text: string, linesMax: number): string[] {
+/** Breaks a text at spaces or after dots and brackets, and truncates it after a few lines. */
+function wrap(text: string, detail: Detail, briefMax = 1): string[] {
+  const linesMax = { full: Infinity, roomy: 3, tight: 3, brief: briefMax }[detail];
   const lines: string[] = [];
   for (const word of text
     .trim()
@@ -36,7 +43,7 @@ function wrap(text: string, linesMax: number): string[] {
     if (fits || lines.length === linesMax) lines[lines.length - 1] = joined;
     else lines.push(word);
   }
-  return lines.map((line) => cut(line.trim()));
+  return lines.map((line) => cut(line.trim(), detail));
 }
 
 /** Keeps the telling part of a guard's source: its only `return`, without the usual prefixes. */
@@ -49,23 +56,23 @@ function shortened(guard: string): string {
 }
 
 /** A named action's details would enlarge a chart by a third, so only its tooltip has them. */
-const withoutDefinition = (action: string): string => action.replace(/ = \w+\(.*/s, '');
+const withoutDefinition = (action: string): string => action.replace(/^([^({]*) = \w+\(.*/s, '$1');
 
 /** The event name, its order, the guard, the actions and an optional target, on as few lines as is readable. */
-export function linesOf(one: OrderedTransition, isBrief: boolean, target = ''): Line[] {
+export function linesOf(one: OrderedTransition, detail: Detail, target = ''): Line[] {
   const guard = guardOf(one) ?? '';
-  const condition = guard.length > WRAP_AT ? shortened(guard) : guard;
-  const guardLines = guard ? wrap(`[${condition}]`, isBrief ? 2 : 3) : [];
+  const condition = guard.length > WRAP_AT && detail !== 'full' ? shortened(guard) : guard;
+  const guardLines = guard ? wrap(`[${condition}]`, detail, 2) : [];
 
-  const texts = [cut(triggerOf(one)) + (one.order ?? '')];
-  for (const part of [...guardLines.map((text) => ` ${text}`), cut(target)]) {
+  const texts = [cut(triggerOf(one), detail) + (one.order ?? '')];
+  for (const part of [...guardLines.map((text) => ` ${text}`), cut(target, detail)]) {
     const joined = `${texts.at(-1)}${part}`;
     if (part === '' || joined.length <= WRAP_AT) texts[texts.length - 1] = joined;
     else texts.push(part);
   }
 
   const lines: Line[] = texts.map((text) => ({ text, transition: one.id }));
-  if (isBrief || one.actions.length === 0) return lines;
+  if (detail === 'brief' || one.actions.length === 0) return lines;
 
   const actions = `/ ${one.actions.map(withoutDefinition).join(', ')}`;
   const joined = `${texts.at(-1)} ${actions}`;
@@ -73,7 +80,7 @@ export function linesOf(one: OrderedTransition, isBrief: boolean, target = ''): 
     return [...lines.slice(0, -1), { text: joined, transition: one.id }];
   return [
     ...lines,
-    ...wrap(actions, 3).map((text): Line => ({
+    ...wrap(actions, detail).map((text): Line => ({
       text: ` ${text}`,
       transition: one.id,
       kind: 'actions',
@@ -81,46 +88,31 @@ export function linesOf(one: OrderedTransition, isBrief: boolean, target = ''): 
   ];
 }
 
-/** A state's name, with its parent's name unless it is a sibling of `sibling`. */
-export function nameOf(id: string, sibling?: ChartState): string {
+/** A state's path: from the parent of `sibling` if it is inside that, and else from the root, after `#`. Only `full` has more than two keys. */
+export function nameOf(id: string, sibling?: ChartState, detail?: Detail): string {
   const parent = sibling?.id.replace(/[^.]*$/, '') ?? '';
-  return cut(
-    id
-      .slice(id.startsWith(parent) ? parent.length : 0)
-      .split('.')
-      .slice(-2)
-      .join('.'),
-  );
+  const path = id.startsWith(parent) ? id.slice(parent.length) : id && `#${id}`;
+  return cut(detail === 'full' ? path : path.split('.').slice(-2).join('.'), detail);
 }
 
 /** The lines below a state's name. A brief chart leaves out tags, actions and invocations, and shortens the description. */
-export function notesOf(state: ChartState, listed: readonly ChartTransition[], isBrief: boolean) {
-  const rows = [
-    ['#', state.tags],
-    ['entry / ', state.entry.map(withoutDefinition)],
-    ['exit / ', state.exit.map(withoutDefinition)],
-    ['invoke ', state.invokes],
-  ] as const;
-  const targetOf = (id: string): string => nameOf(id, state) || 'start';
+export function notesOf(state: ChartState, listed: readonly ChartTransition[], detail: Detail) {
+  const targetOf = (id: string): string => nameOf(id, state, detail) || '(root)';
   const endingOf = ({ source, targets }: ChartTransition): string => {
     if (targets.length === 0) return '';
     return targets.join() === source ? ' ↺' : ` → ${targets.map(targetOf).join(', ')}`;
   };
-  const type = /parallel|history/.test(state.type) ? `(${state.type}) ` : '';
-  const description = wrap(type + (state.description ?? ''), isBrief ? 1 : 3).filter(Boolean);
+  const indented = (text: string, index: number): Line => ({ text: index > 0 ? ` ${text}` : text });
+  const type = /parallel|history/.test(state.type) && !state.history ? `(${state.type}) ` : '';
+  const description = wrap(type + (state.description ?? ''), detail === 'full' ? 'roomy' : detail);
+  const rows = detail === 'brief' ? [] : rowsOf(state, withoutDefinition);
   return [
-    ...description.map((text, index): Line => ({
-      text: index > 0 ? ` ${text}` : text,
-      kind: 'description',
-    })),
-    ...rows
-      .filter(([, names]) => !isBrief && names.length > 0)
-      .flatMap(([word, names]) =>
-        wrap(word + names.join(', '), 3).map((text, index): Line => ({
-          text: index > 0 ? ` ${text}` : text,
-        })),
-      ),
-    ...listed.flatMap((one) => linesOf(one, isBrief, endingOf(one))),
+    ...description
+      .filter(Boolean)
+      .map(indented)
+      .map((line): Line => ({ ...line, kind: 'description' })),
+    ...rows.flatMap((row) => wrap(row, detail).map(indented)),
+    ...listed.flatMap((one) => linesOf(one, detail, endingOf(one))),
   ];
 }
 

@@ -19,6 +19,7 @@ describe('mermaidOf', () => {
         state "sample" as root_ {
           [*] --> idle
           state "idle" as idle
+          idle : #35;quiet
           idle : entry / remember
           idle : exit / shout
           idle : after 250 ms / shout
@@ -34,6 +35,7 @@ describe('mermaidOf', () => {
               [*] --> both__right__c
               state "c" as both__right__c
               state "past" as both__right__past
+              both__right__past : (history)
             }
           }
           note right of both : invoke fetchIt

@@ -1,6 +1,7 @@
 import { useState } from 'preact/hooks';
 import { captionOf, type ChartTransition } from '../../../../charts/chart.ts';
 import {
+  historyMarkOf,
   initialMarkOf,
   inset,
   pathOf,
@@ -191,7 +192,7 @@ function transitionClasses(one: ChartTransition, { light, touched }: Paint): str
     classes.push((accepts?.get(one.event) ?? true) ? 'near' : 'barred');
   if (taken.includes(one.id)) classes.push('taken');
   if (isTouched(one, touched)) classes.push('touched');
-  if (coverage) classes.push((coverage.get(one.id) ?? 0) > 0 ? 'covered' : 'missed');
+  if (coverage?.has(one.id)) classes.push((coverage.get(one.id) ?? 0) > 0 ? 'covered' : 'missed');
   return classes;
 }
 
@@ -259,7 +260,8 @@ function StateShape({ placed, button, children }: ShapeProps) {
   const mark = initialMarkOf(placed);
   return (
     <>
-      <rect {...{ x, y, width, height }} rx={7} />
+      <rect {...{ x, y, width, height }} rx={state.history ? 12 : 7} />
+      {state.history && <circle {...historyMarkOf(placed)} />}
       {state.type === 'final' && <rect class="inner" {...inset(placed)} rx={4.5} />}
       <g {...button} aria-label={button && `Focus on ${title}`}>
         {children && <title>{children}</title>}
