@@ -94,7 +94,7 @@ export function sendToChild(
   child: Child,
   event: EventObject,
   source: AnyActorRef | undefined,
-  caller?: Cell,
+  caller?: string,
 ): boolean {
   if (child.isSupervisor) return refuse(child, event, 'supervisor');
   const { cell, mailbox, spec } = child;

@@ -208,14 +208,14 @@ export class Inspection {
   delivered(
     { path, incarnation }: Inspected,
     event: EventObject,
-    source: Inspected | undefined,
+    source: string | undefined,
   ): void {
     const seq = ++this.#seq;
     const atMs = this.#options.clock.now();
     const type = 'event.delivered';
     this.#add(
       source
-        ? { type, seq, atMs, path, incarnation, event, source: source.path }
+        ? { type, seq, atMs, path, incarnation, event, source }
         : { type, seq, atMs, path, incarnation, event },
     );
   }

@@ -76,7 +76,7 @@ export interface ActorStopped extends ActorEntry {
 export interface EventDelivered extends ActorEntry {
   readonly type: 'event.delivered';
   readonly event: EventObject;
-  /** The sender's path, if it is an actor in this tree. */
+  /** The sender's path, if it is an actor in this tree. The sender of a stored event may be asleep or in another process. */
   readonly source?: string;
 }
 

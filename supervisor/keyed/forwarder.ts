@@ -5,6 +5,7 @@ import { NO_SUCH_CHILD } from '../child-path.ts';
 import { eventRefused } from '../durable/acknowledgements.ts';
 import { refusalOf } from '../durable/outbox.ts';
 import type { Recipient } from '../durable/recipient.ts';
+import { SENDER, senderIn, type Relayed } from '../durable/stored-sender.ts';
 import { traceIn } from '../durable/stored-trace.ts';
 import type { Tracer } from '../ports.ts';
 import type { TreeScope } from '../supervisor.ts';
@@ -20,7 +21,7 @@ interface ForwarderHost {
   readonly tracer: Tracer | undefined;
   isRunning(): boolean;
   recipientAt(path: string): Recipient;
-  send(path: string, event: EventObject, id: string): Promise<unknown>;
+  send(path: string, event: EventObject, options: { id: string } & Relayed): Promise<unknown>;
 }
 
 const mayRunAgain = (recipient: Recipient): boolean =>
@@ -45,7 +46,8 @@ export function startForwarder(scope: ClusterScope, host: ForwarderHost): Loop {
       return Promise.reject(eventRefused(message.path, 'not_running'));
 
     const event = parseEvent(message, host.tree) ?? { type: '?' };
-    const send = () => host.send(message.path, event, `keyed#${message.seq}`);
+    const options = { id: `keyed#${message.seq}`, [SENDER]: senderIn(message.event) };
+    const send = () => host.send(message.path, event, options);
     return host.tracer ? host.tracer.within(traceIn(message.event), send) : send();
   }
 

@@ -1,10 +1,11 @@
-/** The stored form of an entry in an actor's event log, and of a message's sender. */
+/** The stored form of an entry in an actor's event log. */
 import type { AnyEventObject, EventObject } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { isHarmless, isSecretEvent, redactField } from '../../../machines/kernel/secret-fields.ts';
 import { SECRET, withoutCredentials, withoutPasswords } from '../../../machines/kernel/secrets.ts';
 import { isThenable, notSynchronous } from '../../callbacks.ts';
 import { storedLabel } from '../../durable/state-label.ts';
+import { senderIn } from '../../durable/stored-sender.ts';
 import type { OwnerScope } from '../commits.ts';
 import type { LoggedEvent } from '../keyed.types.ts';
 import type { Kind } from '../kind.ts';
@@ -16,8 +17,6 @@ const PAYLOAD_CHARS_MAX = 4096;
 const VALUES_MAX = 100_000;
 /** Deeper nesting is treated as a cycle. */
 const DEPTH_MAX = 50;
-/** A longer message is stored without its sender, which could push it over the size limit. */
-const SIGNED_CHARS_MAX = 1_000_000;
 
 export type EntryScope = Pick<OwnerScope, 'clock' | 'tree'>;
 
@@ -27,25 +26,13 @@ export interface Step extends Omit<LoggedEvent, 'seq' | 'atMs' | 'event' | 'isCu
   readonly sourceName?: string | undefined;
 }
 
-/** Adds the sender to a message without an ID, in an extra `type` field after the trace. See `withId`. */
-export function withSender(event: string, from: string): string {
-  if (event.length > SIGNED_CHARS_MAX) return event;
-  const at = event.startsWith('{"type":{"trace":') ? event.indexOf('"},') + 3 : 1;
-  return `${event.slice(0, at)}"type":{"from":${JSON.stringify(from)}},${event.slice(at)}`;
-}
-
-const SENDER =
-  /^\{(?:"type":\[[^\t]*\t[^\]]*\],)?(?:"type":\{"trace":"[^"]*"\},)?"type":(\{"from":"(?:[^"\\]|\\.)*"\})/;
-
 /** Reads the ID and the sender of a stored message. */
 export function originOf(
   text: string,
   event: EventObject,
   { tree }: EntryScope,
 ): Pick<Step, 'id' | 'from'> {
-  const { from = tree.host.isRequest(event) ? 'ask' : 'send' } = parsed(
-    SENDER.exec(text)?.[1] ?? '{}',
-  ) as Partial<Step>;
+  const from = senderIn(text)?.from ?? (tree.host.isRequest(event) ? 'ask' : 'send');
   const { id } = parsed(`{"id":${idIn(text) ?? '""'}}`) as Partial<Step>;
   // A receipt without an ID uses its address as one.
   return { from, id: typeof id === 'string' && id && !id.startsWith('//@') ? id : undefined };
