@@ -51,7 +51,8 @@ const refusals: readonly (readonly [SupervisorSpec, string, string])[] = [
   [worker({ startTimeoutMs: -5 }), 'startTimeoutMs', 'root/a'],
   [worker({ mailbox: 'lose' }), 'mailbox', 'root/a'],
   [worker({ resume: 'maybe' }), 'resume', 'root/a'],
-  [worker({ resume: { from: 'fresh' } }), 'resume', 'root/a'],
+  [worker({ resume: { from: 'fresh' } }), 'resume.from', 'root/a'],
+  [worker({ resume: { history: 20 } }), 'resume.from', 'root/a'],
   [
     worker({ resume: { from: 'snapshot', durability: { everyMs: -1, everyEvents: 1 } } }),
     'resume.durability.everyMs',

@@ -73,7 +73,7 @@ export function decide(
           ? 'MESH_ERR_CLUSTER_REPAIR_MISFIT'
           : 'MESH_ERR_CLUSTER_REV_STALE';
       const refusal = clusterError(code, `Cannot repair ${path}: ${reason}.`, {
-        details: { path },
+        details: { path, rev: subject.rev },
         ...(command.record &&
           subject.rev > 0 && { hint: 'To replace the actor, run `cluster delete` first.' }),
       });
@@ -117,7 +117,10 @@ function repaired(
   nowMs: number,
 ): string {
   if (backup && rev > 0) throw new Error('it exists, and a backup only replaces a deleted actor');
-  if (rev !== expected) throw new Error(`its current revision is ${rev}, not ${expected}`);
+  if (rev !== expected)
+    throw new Error(
+      'it has changed since you read its snapshot. Pause it, and start the repair again',
+    );
   const gaps = describeGaps(snapshot);
   if (gaps) throw new Error(`the marker of a lost part must be replaced or removed at ${gaps}`);
   const ambiguity = ambiguityIn(snapshot, backup ?? saved ?? null);

@@ -202,7 +202,7 @@ const listSteps: Run = (invocation) =>
   withActor(invocation, async (cluster) => {
     const steps = await cluster.history(invocation.args['path'] ?? '');
     const none =
-      'The actor has no history. Set `resume.history` in its child spec to record it, or read its event log with --log.';
+      "The actor has no history. Set `resume: { from: 'snapshot', history: 20 }` in its spec to record it, or read its event log with --log.";
     print(invocation, steps, none, ['time', 'event', 'state'], (step) => [
       new Date(step.atMs).toISOString(),
       step.event,
