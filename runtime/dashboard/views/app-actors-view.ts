@@ -9,7 +9,11 @@ import {
   runCommand,
   storedActorView,
 } from '../../library/inspector/views/cluster-commands.ts';
-import { activeIn, clusterView } from '../../library/inspector/views/cluster-view.ts';
+import {
+  activeIn,
+  clusterView,
+  storedSnapshot,
+} from '../../library/inspector/views/cluster-view.ts';
 
 export async function handleAppActors(cluster: ClusterClient, request: ClusterRequest) {
   const tree = { cluster } as unknown as Tree;
@@ -29,12 +33,10 @@ export async function handleAppActors(cluster: ClusterClient, request: ClusterRe
       return { ...known, charts };
     }
     case 'stored': {
-      const { context } = ((await cluster.get(request.path)).snapshot ?? {}) as {
-        context?: unknown;
-      };
+      const snapshot = await storedSnapshot(cluster, request.path);
       const actor = await storedActorView(tree, request.path, request.before);
       const release = actor.log && kindAt(await cluster.releases(), request.path);
-      return { ...actor, chart: release?.chart, context: shown(context) };
+      return { ...actor, chart: release?.chart, context: shown(snapshot?.context) };
     }
     case 'preview':
       return previewOf(tree, request.order);

@@ -53,7 +53,7 @@ export function addClusterRoutes(app: Hono<Env>, askTree: Ask, findScope?: FindC
     findScope?.(context) ?? {
       mayCommand: context.get('user').canSend,
       readOnlyMessage:
-        'The inspector is read-only. Start it with `allowSend: true` to change actors.',
+        'The inspector is read-only. To change actors, start the tree with `inspect: { allowSend: true }`.',
       ask: (request) => askTree(context, request),
     };
   const ask = (context: Context<Env>, request: ClusterRequest) => scopeFor(context).ask(request);

@@ -8,6 +8,12 @@ export const clusterApp = computed(() => scope.value[1]);
 export const clusterActor = computed(() => scope.value[2]);
 export const mayCommand = computed(() => (clusterApp.value ? mayChangeApps : canSend).value);
 
+/** A program that uses only the library has no `mesh` command. */
+export const clusterCommand = (words: string): string =>
+  clusterApp.value
+    ? `mesh cluster ${words} --app ${clusterApp.value}`
+    : `npx mycelium-actors cluster ${words}`;
+
 export const subjectOf = (path?: string): string | null =>
   [clusterApp.value && `@${clusterApp.value}`, path].filter(Boolean).join('/') || null;
 

@@ -1,8 +1,10 @@
 /** Reads keyed actors from their journal, including those that are asleep or in another process. */
 import type { AnyActorRef, AnyMachineSnapshot, AnyStateMachine, Snapshot } from 'xstate';
 import { childPath as pathBelow } from '../../../../supervisor/child-path.ts';
+import { fromPlainJson } from '../../../../supervisor/durable/plain-json.ts';
 import { stateLabel } from '../../../../supervisor/durable/state-label.ts';
 import { childSnapshotAt } from '../../../../supervisor/xstate/child-machines.ts';
+import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { stateCounts } from '../../../../supervisor/keyed/admin/state-counts.ts';
 import type { Cluster, KeyedActorView, LetterView, Tree } from '../../../../supervisor/index.ts';
@@ -81,7 +83,7 @@ export async function clusterView(
     return {
       available: false,
       why: 'This tree has no keyed actors.',
-      hint: 'Add `keyed: {}` to a pool.',
+      hint: 'Add `keyed({ id, logic })` to its children, and start it with a `journal`.',
     };
   const [{ mail: messages, deadLetters, suspended, failing, ...rest }, found] = await Promise.all([
     cluster.overview(),
@@ -184,6 +186,18 @@ function savedRowsOf(
   });
 }
 
+/** Reads the state value and the context without the machine, which may be unable to restore them. */
+export async function storedSnapshot(cluster: Pick<Cluster, 'get'>, path: string) {
+  const { snapshot } = await cluster.get(path);
+  try {
+    const stored = fromPlainJson(JSON.stringify(snapshot)) as AnyMachineSnapshot;
+    return { status: stored.status, value: stored.value, context: stored.context } as typeof stored;
+  } catch {
+    // The record is missing or corrupt.
+    return undefined;
+  }
+}
+
 /** Reads a keyed actor's last commit without waking it. Throws MESH_ERR_CLUSTER_UNAVAILABLE. */
 export async function savedDetails(
   tree: Tree | undefined,
@@ -192,21 +206,19 @@ export async function savedDetails(
 ): Promise<ActorDetails | undefined> {
   const top = tree && keyedActorAbove(tree, path);
   if (!tree?.cluster || top === undefined) return undefined;
+  const { cluster } = tree;
   const childPath = top === path ? undefined : `${top}/${path.slice(top.length)}`;
   const ended = childPath ? recorder.endedDetailsOf(path) : undefined;
-  const [saved] = await tree.cluster.find(top, 1);
+  const [saved] = await cluster.find(top, 1);
   if (saved?.path !== top) return recorder.crashedDetailsOf(path) ?? ended;
 
-  const whole = await tree.read(top).catch((error: unknown) => {
-    // A suspended actor's snapshot usually does not match its machine, so show the reason instead.
-    if (saved.suspended === null) throw error;
-    return undefined;
-  });
+  const whole = await tree.read(top).catch(() => storedSnapshot(cluster, top));
   const snapshot = childPath ? childSnapshotAt(childPath, whole) : whole;
   if (childPath && snapshot?.status !== 'active') return ended;
 
   const { crash } = recorder.crashedDetailsOf(path) ?? {};
-  const machine = machineOfSnapshot(snapshot);
+  const machine = machineOfSnapshot(snapshot) ?? cluster.logicOf(path);
+  const chart = machine && isMachine(machine) ? recorder.charts.of(machine as never) : undefined;
   const children = machinesIn(path, snapshot)
     .slice(0, FOUND_MAX)
     .map(({ snapshot: own, ...child }) => ({ ...child, state: stateLabel(own) }));
@@ -218,7 +230,8 @@ export async function savedDetails(
     ...(crash && { crash }),
     incarnation: 0,
     status: saved.isFinished ? 'done' : 'saved',
-    ...factsOf(snapshot, machine && recorder.charts.of(machine)),
+    ...factsOf(snapshot, machineOfSnapshot(snapshot) && chart),
+    machine: chart?.key ?? null,
     ...(saved.isFinished && { accepts: [] }),
     steps: [],
     timers: saved.wakeAtMs ? [{ event: wakeReason, dueAtMs: saved.wakeAtMs }] : [],

@@ -8,6 +8,14 @@ const PLACEHOLDER = /^\(hidden \d+\)$/;
 function isHidden(key: string, value: unknown): boolean {
   if (isHiddenField(key, value)) return true;
   if (typeof value === 'string') return PLACEHOLDER.test(value) || shown(value) !== value;
+  // A `Map` is stored as pairs.
+  if (
+    Array.isArray(value) &&
+    value.length === 2 &&
+    typeof value[0] === 'string' &&
+    /^\d+$/.test(key)
+  )
+    return isHiddenField(value[0], value[1]);
   const names = typeof value === 'object' ? Object.keys(value ?? {}) : [];
   return names.some((name) => withoutPasswords(name) !== name);
 }

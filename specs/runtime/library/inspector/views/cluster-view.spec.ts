@@ -1,6 +1,8 @@
 import { expect, it } from 'vitest';
+import { createMachine } from 'xstate';
 import { startTestTree } from '../../../../../runtime/library/testing/index.ts';
 import { Recorder } from '../../../../../runtime/library/inspector/recorder/recorder.ts';
+import { previewOf } from '../../../../../runtime/library/inspector/views/cluster-commands.ts';
 import {
   clusterView,
   savedDetails,
@@ -50,7 +52,7 @@ it('the cluster view shows why an actor is suspended, even if its record cannot 
   }
   await using tree = await startTestTree(faultyShopOf(), { journal });
   await tree.settle();
-  const reason = expect.stringContaining('a bug in migrate');
+  const reason = expect.stringMatching(/^`migrate` threw: a bug in migrate/);
   expect((await clusterView(tree, '')).suspended).toMatchObject({
     count: 1,
     newest: [{ path, reason }],
@@ -60,6 +62,39 @@ it('the cluster view shows why an actor is suspended, even if its record cannot 
     heldReason: reason,
     waiting: 1,
   });
+});
+
+it('the cluster view shows the stored state and context of an actor whose state is gone', async () => {
+  using journal = journalInMemory();
+  const path = 'shop/order/42';
+  const context = { since: new Date(0), fields: new Map([['password', 'canary']]) };
+  const shopWith = (state) =>
+    shopOf({
+      logic: createMachine({ id: 'order', context, initial: state, states: { [state]: {} } }),
+    });
+  {
+    await using tree = await startTestTree(shopWith('paying'), { journal });
+    await tree.sendDurably(path, add('tea'), { until: 'applied' });
+  }
+  await using tree = await startTestTree(shopWith('charging'), { journal });
+
+  for (const suspended of [
+    null,
+    { reason: expect.stringMatching(/^Machine order: state paying/) },
+  ]) {
+    const details = await savedDetails(tree, path, new Recorder(tree));
+    expect(details).toMatchObject({
+      machine: 'order',
+      active: ['paying'],
+      context: { since: '(date 1970-01-01T00:00:00.000Z)', fields: { password: '(secret)' } },
+      savedRows: [{ state: 'paying' }],
+      saved: { suspended },
+    });
+    tree.send(path, add('milk'));
+    await tree.settle();
+  }
+  const { snapshot } = await previewOf(tree, { command: 'repair', target: path });
+  expect(snapshot).not.toContain('canary');
 });
 
 it('the cluster view hides a private key in every copy of the reason for a suspension', async () => {

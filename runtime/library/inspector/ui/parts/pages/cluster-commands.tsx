@@ -1,11 +1,10 @@
 /** The Cluster page's dialogs: one stored actor, and the confirmation of a command. */
 import { signal } from '@preact/signals';
-import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { typedJson } from '../../../../../../machines/kernel/json.ts';
 import type { CommandReport } from '../../../../../../supervisor/keyed/keyed.types.ts';
 import { requestCluster, loadCluster } from '../../api.ts';
-import { clusterApp, mayCommand, subjectOf } from '../../cluster-scope.ts';
+import { clusterApp, clusterCommand, mayCommand, subjectOf } from '../../cluster-scope.ts';
 import { ago, counted, duration } from '../../names.ts';
 import { cluster, go, linkTo, now } from '../../store.ts';
 import type { CommandPreview, KeyedCommand, StoredActorView } from '../../views.types.ts';
@@ -107,7 +106,8 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
       <p class="soft">{effect}</p>
       {preview?.hasMore && (
         <p class="soft">
-          To cover all of them, run <code>cluster {order.command}</code> on the command line.
+          To cover all of them, use <code>{clusterCommand(order.command)}</code> with this
+          supervisor and filter.
         </p>
       )}
       {text !== undefined && !report && (
@@ -160,14 +160,7 @@ export function ActorDialog({ path }: { readonly path: string }) {
   }, [cluster.value, before]);
   return (
     <Dialog name={path} onClose={close}>
-      {typeof actor === 'string' ? (
-        <p>{actor}</p>
-      ) : (
-        <Stored {...actor}>
-          <PendingWork {...actor} />
-          {actor.log && <LogReplay {...actor} log={actor.log} onPage={setBefore} />}
-        </Stored>
-      )}
+      {typeof actor === 'string' ? <p>{actor}</p> : <Stored actor={actor} onPage={setBefore} />}
       <div class="choices">
         <button type="button" onClick={close}>
           Close
@@ -177,16 +170,16 @@ export function ActorDialog({ path }: { readonly path: string }) {
   );
 }
 
+interface StoredProps {
+  readonly actor: StoredActorView;
+  readonly onPage: (before?: number) => void;
+}
+
 const Stored = ({
-  path,
-  state,
-  suspended,
-  history,
-  deadLetters,
-  context,
-  log,
-  children,
-}: StoredActorView & { readonly children: ComponentChildren }) => (
+  actor,
+  actor: { path, state, suspended, history, deadLetters, context, log },
+  onPage,
+}: StoredProps) => (
   <>
     <p>
       State: <code>{state}</code>
@@ -204,38 +197,7 @@ const Stored = ({
     )}
 
     <Commands target={path} />
-    {children}
-    {context !== undefined && (
-      <pre
-        class="scrolled"
-        tabIndex={0}
-        role="region"
-        aria-label="Context"
-        style={{ whiteSpace: 'pre' }}
-      >
-        {JSON.stringify(context, null, 2)}
-      </pre>
-    )}
-
-    {(!log || history.length > 0) && <h3>History</h3>}
-    {history.length === 0 ? (
-      !log && (
-        <p class="soft">
-          No steps are recorded. Set <code>resume.history</code> to record them.
-        </p>
-      )
-    ) : (
-      <Table columns={['time', 'event', 'state']}>
-        {history.toReversed().map((step, index) => (
-          <tr key={index}>
-            <td title={new Date(step.atMs).toLocaleString()}>{ago(step.atMs, now.value)}</td>
-            <td class="mono breaks">{step.event}</td>
-            <td class="mono breaks">{step.state}</td>
-          </tr>
-        ))}
-      </Table>
-    )}
-
+    <PendingWork {...actor} />
     {deadLetters.length > 0 && (
       <>
         <h3>Oldest dead letters</h3>
@@ -254,6 +216,39 @@ const Stored = ({
           ))}
         </Table>
       </>
+    )}
+
+    {log && <LogReplay {...actor} log={log} onPage={onPage} />}
+    {context !== undefined && (
+      <pre
+        class="scrolled"
+        tabIndex={0}
+        role="region"
+        aria-label="Context"
+        style={{ whiteSpace: 'pre' }}
+      >
+        {JSON.stringify(context, null, 2)}
+      </pre>
+    )}
+
+    {(!log || history.length > 0) && <h3>History</h3>}
+    {history.length === 0 ? (
+      !log && (
+        <p class="soft">
+          No steps are recorded. To record them, set{' '}
+          <code>{"resume: { from: 'snapshot', history: 20 }"}</code> in the actor's spec.
+        </p>
+      )
+    ) : (
+      <Table columns={['time', 'event', 'state']}>
+        {history.toReversed().map((step, index) => (
+          <tr key={index}>
+            <td title={new Date(step.atMs).toLocaleString()}>{ago(step.atMs, now.value)}</td>
+            <td class="mono breaks">{step.event}</td>
+            <td class="mono breaks">{step.state}</td>
+          </tr>
+        ))}
+      </Table>
     )}
   </>
 );

@@ -1,6 +1,6 @@
 import { useEffect } from 'preact/hooks';
 import { loadCluster } from '../../api.ts';
-import { clusterActor, clusterApp, linkToStored } from '../../cluster-scope.ts';
+import { clusterActor, clusterApp, clusterCommand, linkToStored } from '../../cluster-scope.ts';
 import { ago, counted, due, duration, figure } from '../../names.ts';
 import { cluster, clusterPage, go, now, route, ui } from '../../store.ts';
 import type { ClusterView } from '../../views.types.ts';
@@ -47,13 +47,13 @@ function Sections() {
   return (
     <>
       <States {...view} />
+      <Processes {...view} />
       {view.listed && <Listed {...view.listed} />}
       {ui.value.clusterPanels?.(view)}
       <Failing {...view} />
       {view.suspended.count > 0 && <Suspended {...view} />}
       {view.waitingSuspects.count > 0 && <Suspects {...view} />}
       <Actors {...view} />
-      <Processes {...view} />
       <MessageTable name="Oldest queued messages" {...view.mail} />
       <MessageTable name="Dead letters" {...view.deadLetters} />
       {view.quarantined.length > 0 && (
@@ -86,7 +86,7 @@ function Lease({ leftMs }: { readonly leftMs: number | null }) {
 }
 
 const Processes = ({ processes, supervisors, node: process }: Known) => (
-  <Panel name="Processes" class="wide">
+  <Panel name="Processes">
     <div class="scrolled" tabIndex={0} role="group" aria-label="Scrollable processes">
       <Table columns={['process', 'lease', '#slots', '#awake', '#last commit', 'versions']}>
         {processes.map((one) => (
@@ -239,7 +239,7 @@ function Actors({ found, matches = [], hasMore }: Known) {
       {hasMore && (
         <p class="fine">
           Showing the first {found.length + matches.length}. Narrow the search, or use{' '}
-          <code>mesh cluster ls</code>.
+          <code>{clusterCommand('ls --limit 1000')}</code>.
         </p>
       )}
     </Panel>

@@ -26,7 +26,7 @@ export function States({ states }: Known) {
   const total = states.reduce((sum, { actors }) => sum + actors, 0);
   const aside = <span class="soft tally">{counted(total, 'actor')}</span>;
   return (
-    <Panel name="Actors by state" class="wide" aside={aside}>
+    <Panel name="Actors by state" aside={aside}>
       <div class="scrolled">
         <Table columns={['supervisor', 'state', '#actors', '#suspended']}>
           {states.map(({ supervisor, state, actors, suspended }) => (

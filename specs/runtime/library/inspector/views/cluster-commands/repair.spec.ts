@@ -21,6 +21,8 @@ it('repair is refused if the actor changed after the editor was opened', async (
   await tree.cluster.pause(target);
   await expect(runCommand(tree, outdated, () => {})).rejects.toMatchObject({
     code: 'MESH_ERR_CLUSTER_REV_STALE',
+    // The page shows no hint.
+    message: expect.stringContaining('Pause it'),
   });
   expect(await runCommand(tree, await edit(), () => {})).toMatchObject({ applied: 1 });
   expect((await tree.read(target)).context.items).toEqual(['tea', 'milk']);
