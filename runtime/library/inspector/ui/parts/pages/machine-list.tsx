@@ -79,7 +79,6 @@ function CoverageWords({ machine }: { readonly machine: string }) {
       </b>{' '}
       transitions are covered by specs.{' '}
       {missed === 0 ? 'None are missing.' : `${missed} not covered (dashed, with a cross).`}
-      {!found.isCurrent && ' Coverage was measured on an older version of this machine.'}
     </p>
   );
 }
