@@ -130,7 +130,7 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
         <Path path={row?.endedFrom ?? shown.path} />
       </dd>
       <dt>state</dt>
-      <dd class="mono">{active?.join(', ') ?? row?.state ?? shown.saved?.state}</dd>
+      <dd class="mono">{active?.join(', ') ?? (row?.state || shown.saved?.state)}</dd>
       {pastStep && (
         <>
           <dt>time</dt>
