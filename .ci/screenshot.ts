@@ -21,7 +21,10 @@ import type { Readable } from 'node:stream';
 import { parseArgs } from 'node:util';
 import { execa } from 'execa';
 import type { Browser, Page } from 'playwright-core';
+import { createActor, fromPromise } from 'xstate';
 import { startTree } from '../runtime/index.ts';
+import { startListening } from '../runtime/library/inspector/inspector.ts';
+import { connectInspector } from '../runtime/library/live/client.ts';
 import { checkoutMachine } from '../specs/examples/checkout/checkout.machine.ts';
 import { launchBrowser, openPage } from '../specs/support/browser.ts';
 import { blocksOf } from '../specs/support/docs/markdown.ts';
@@ -44,6 +47,7 @@ const QUALITY = 85;
 const SIZE = { width: 1440, height: 900 };
 /** These pictures are narrow, so that their text stays legible at the width of a README. */
 const COVERAGE_SIZE = { width: 900, height: 500 };
+const APP_SIZE = { width: 1200, height: 760 };
 const CHAT_SIZE = { width: 250, height: 180 };
 const CHART_SIZE = { width: 660, height: 404 };
 const SHEET_SIZE = { width: 992, height: 464 };
@@ -241,6 +245,33 @@ async function takeCoverage(browser: Browser, home: string): Promise<void> {
   await tree.stop();
 }
 
+/** Shows the manual's checkout machine under plain `createActor`, after its first payment has failed. */
+async function takeApp(browser: Browser): Promise<void> {
+  const inspector = await startListening({ listen: { port: 0 }, allowSend: false }, () => {});
+  const { page } = await openPage(inspector.invite(), browser, { viewport: APP_SIZE });
+  const inspect = connectInspector({ name: 'shop', url: inspector.appsUrl });
+  const results = [
+    () => Promise.reject(new Error('The card was declined.')),
+    () => new Promise(() => {}),
+  ];
+  const charge = fromPromise(async () => results.shift()?.()) as never;
+  const checkout = createActor(checkoutMachine.provide({ actors: { charge } }), {
+    inspect,
+  }).start();
+  await page.getByRole('treeitem').filter({ hasText: 'checkout' }).click();
+
+  const add = (cents: number) => ({ type: 'add', cents }) as const;
+  for (const event of [add(1_299), add(450), { type: 'pay' }, { type: 'retry' }] as const) {
+    checkout.send(event);
+    await page.waitForTimeout(SETTLED_MS);
+  }
+  await page.evaluate('document.activeElement.blur()');
+  await page.mouse.move(0, 0);
+  await take(page, 'watch.webp');
+  checkout.stop();
+  await inspector.close();
+}
+
 /** Builds the chat of docs/live-actors.md on this clone's sources, with the inspector turned on. */
 async function buildChat(cwd: string): Promise<void> {
   for (const { path, text } of blocksOf(readFileSync(join(ROOT, 'docs/live-actors.md'), 'utf8'))) {
@@ -365,6 +396,7 @@ await using browser = await launchBrowser();
 if (!flags['only-flows']) {
   using folder = mkdtempDisposableSync(join(tmpdir(), 'screenshot-'));
   await takeCoverage(browser, folder.path);
+  await takeApp(browser);
   await takeChat(browser, folder.path);
   await takeExample(browser, folder.path);
 }

@@ -12,6 +12,7 @@ import { LIBRARY_COMMANDS } from '../../runtime/library/commands/command-table.t
 import { launchBrowser, openPage } from '../support/browser.ts';
 import { ROOT, needsRegistry } from '../support/built-package.ts';
 import { runDocument } from '../support/docs/run-document.ts';
+import { faultsOf } from '../support/inspector/page-world.ts';
 import { needs } from '../support/needs.ts';
 import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 import { minimalEnv } from '../support/run-folder.ts';
@@ -209,6 +210,21 @@ describe('mycelium-actors', registry, () => {
     expect(gzipSync(stdout).length).toBeLessThanOrEqual(kilobytes * 1024);
   });
 
+  it('adds no more for connectInspector than the manual states, and nothing without it', async () => {
+    const bundled = async (name) => {
+      put(project.path, { 'size.js': `export { ${name} } from 'mycelium-actors/client';` });
+      const flags = ['--bundle', '--minify', '--format=esm', '--external:xstate'];
+      return (await run('esbuild', ['size.js', ...flags])).stdout;
+    };
+    const [, kilobytes] = /adds (\d+) KB/.exec(
+      readFileSync(join(ROOT, 'docs/inspector.md'), 'utf8'),
+    );
+    expect(gzipSync(await bundled('connectInspector')).length).toBeLessThanOrEqual(
+      kilobytes * 1024,
+    );
+    expect(await bundled('connect')).not.toMatch(/WebSocket|passw/);
+  });
+
   describe('the command', () => {
     const withNode = (major) => ({ PATH: `${dirname(nodeOf(major))}:${env.PATH}` });
     const command = (line, major = 26) => run('mycelium-actors', line.split(' '), withNode(major));
@@ -293,11 +309,13 @@ describe('mycelium-actors', registry, () => {
     beforeAll(async () => {
       await follow('Browsers');
       await run('esbuild', ['page.mjs', '--bundle', '--format=esm', '--outfile=out/page.js']);
+      await run('esbuild', ['strict-mode.jsx', '--bundle', '--jsx=automatic', '--outdir=out']);
       const pageWith = (src) => `<div id="root"></div><script type="module" src="${src}"></script>`;
       put(project.path, {
         'index.html': pageWith('./app.jsx'),
         'out/app.html': pageWith('./app.js'),
         'out/page.html': pageWith('./page.js'),
+        'out/strict-mode.html': pageWith('./strict-mode.js'),
       });
       const vite = ['node_modules/vite/bin/vite.js', 'build', '--base=./', '--logLevel=warn'];
       expect(await run(process.execPath, vite)).toMatchObject({ stdout: '', stderr: '' });
@@ -338,6 +356,40 @@ describe('mycelium-actors', registry, () => {
       }
       expect(errors).toEqual([]);
       expect(warnings).toEqual([expect.stringContaining('Something broke.')]);
+    });
+
+    it('shows a React app in Strict Mode once, in the page of inspect listen', async ({
+      onTestFinished,
+    }) => {
+      const serving = run(
+        'mycelium-actors',
+        'inspect listen --port 0 --allow-send --json'.split(' '),
+      );
+      onTestFinished(() => (serving.kill(), serving.catch(() => {})));
+      const [printed] = await Promise.race([once(serving.stdout, 'data'), serving]);
+      const { url, appsUrl } = JSON.parse(printed);
+      await using inspector = await openPage(url, browser);
+      const { page } = inspector;
+      await page.getByText(`url: '${appsUrl}'`).waitFor();
+      expect(await faultsOf(page)).toEqual([]);
+
+      await using app = await openPage(`${origin}/out/strict-mode.html#${appsUrl}`, browser);
+      await page.getByRole('treeitem', { name: /lamp/ }).click();
+      await page.getByText('is false').waitFor();
+      await app.page.getByRole('button', { name: 'off' }).click();
+      await page.locator('.state.lit[data-state=on]').waitFor();
+      await page.getByText('2 steps').waitFor();
+      const names = () => page.getByRole('treeitem').allInnerTexts();
+      expect(await names()).toEqual(
+        ['web', 'lamp', 'bulb'].map((name) => expect.stringContaining(name)),
+      );
+
+      await page.getByRole('button', { name: 'press', exact: true }).click();
+      await page.getByRole('button', { name: 'Send press' }).click();
+      await app.page.getByRole('button', { name: 'off' }).waitFor();
+      await app.page.getByRole('button', { name: 'Remove' }).click();
+      await page.getByRole('treeitem', { name: /Ended \(2\)/ }).waitFor();
+      expect([...app.errors, ...inspector.errors]).toEqual([]);
     });
 
     it('shows each incarnation to @statelyai/inspect, and starts from a stored snapshot', async () => {

@@ -232,6 +232,7 @@ const apps: Session = {
     ['inspect', { input: '\n' }],
     ['inspect record -o night.jsonl --for 1s', { pick: numbersIn }],
     ['inspect open night.jsonl --port 0', { service: 'recording' }],
+    ['inspect listen --port 0', { service: 'apps' }],
     ['stop shop', last],
     'upgrade --plan',
     'upgrade',
