@@ -216,13 +216,15 @@ export class Reporter {
     one.handling = undefined;
     one.taken = [];
     this.#touch(one);
-    if (status === 'active') return;
+    // The snapshot of `fromTransition` logic stays active when its actor stops.
+    const isStopped = status === 'stopped' || (status === 'active' && handling === 'xstate.stop');
+    if (status === 'active' && !isStopped) return;
 
     this.#running.delete(path);
     one.mail.length = 0;
     const failure = status === 'error' ? errorFor(error) : undefined;
     const unstop = this.#connection.send({ type: 'stop', path, error: failure });
-    one.unstop = status === 'stopped' ? unstop : undefined;
+    one.unstop = isStopped ? unstop : undefined;
     // XState does not stop the children of a crashed machine, but nothing can reach them.
     if (status === 'error' && one.chart)
       for (const below of this.#running.keys())
