@@ -54,7 +54,7 @@ describe('the dashboard and the inspector in Chromium', needs('chromium'), () =>
     await at.page.locator('.standing').first().waitFor();
     expect(await at.page.locator('.standing text').allTextContents()).toEqual(['2', '1']);
     await at.page.getByRole('button', { name: 'Show actors' }).click();
-    await at.page.getByText('5 of 5').waitFor();
+    await at.page.getByText('3 of 5').waitFor();
     expect(at.page.url()).toMatch(/#\/actors\?filter=machine%3Adoor$/);
   });
 

@@ -10,7 +10,7 @@ import { needs } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
 
-const script = (state: string): string => `
+const script = (state: string, editor = ''): string => `
 import { startTree } from '${new URL('../../runtime/library/start-tree.ts', import.meta.url)}';
 import { createMachine } from '${import.meta.resolve('xstate')}';
 const drop = () => { throw new Error('It fell.'); };
@@ -18,6 +18,7 @@ const logic = createMachine({
   id: 'order', context: { parcel: 'parcel-4711' }, initial: '${state}',
   states: { ${state}: { on: { deliver: 'delivered', drop: { actions: drop } } }, delivered: { type: 'final' } },
 });
+process.env.MESH_EDITOR_URL = '${editor}';
 const children = [{ id: 'till', logic }, { id: 'first', logic, restart: 'temporary' }];
 const tree = await startTree({ id: 'shop', type: 'supervisor', children }, { inspect: { allowSend: true }, logger() {} });
 console.log(tree.inspector.url);`;
@@ -25,7 +26,7 @@ console.log(tree.inspector.url);`;
 describe('the inspector under node --watch', needs('chromium'), () => {
   it('shows ended actors and a crash, and follows an edit with nothing that can be replayed', async () => {
     using folder = scratch();
-    const file = folder.file('app.mjs');
+    const file = folder.file('my app.mjs');
     writeFileSync(file, script('firstDraft'));
     const env = { ...process.env, TMPDIR: folder.file('') };
     const watcher = spawn(process.execPath, ['--watch', file], { env });
@@ -51,9 +52,9 @@ describe('the inspector under node --watch', needs('chromium'), () => {
     const banner = page.locator('[data-fact=last-error]');
     await banner.getByRole('link', { name: 'Previous incarnation' }).click();
     await banner.getByText(/Crashed .* on drop in state firstDraft/).waitFor();
-    expect(await banner.getByRole('link', { name: 'app.mjs:4' }).getAttribute('href')).toBe(
-      `vscode://file${file}:4:28`,
-    );
+    const href = () => banner.getByRole('link', { name: 'my app.mjs:4' }).getAttribute('href');
+    const location = `${folder.file('my%20app.mjs')}:4:28`;
+    expect(await href()).toBe(`vscode://file${location}`);
     expect(await faultsOf(page)).toEqual([]);
 
     const sent: { id: string; token: string | null }[] = [];
@@ -62,12 +63,14 @@ describe('the inspector under node --watch', needs('chromium'), () => {
       if (id) sent.push({ id, token: request.postData() });
     });
     const edit = async (state: string) => {
-      writeFileSync(file, script(state));
+      writeFileSync(file, script(state, 'zed://file/'));
       await page.locator(`.state.lit[data-state=${state}]`).waitFor();
     };
     await edit('secondDraft');
     await page.getByText('The script restarted').waitFor();
     expect(page.url()).toMatch(/#\/actors\/shop\/till$/);
+    await send('drop');
+    expect(await href()).toBe(`zed://file${location}`);
 
     // What the page sent to one run opens neither the next run nor another session.
     const open = async (id: string, body: string | null) =>

@@ -10,6 +10,7 @@ import type { AppSource } from './apps/app-source.ts';
 import type { ListenOptions } from './apps/listen.ts';
 import { inspectError } from './errors.ts';
 import type { InspectorOptions } from './inspector.types.ts';
+import type { HeldDetails } from './recorder/details.ts';
 import { DELTA_PERIOD_MS } from './recorder/ring.ts';
 import { Recorder } from './recorder/recorder.ts';
 import { Trees, rootOf } from './recorder/trees.ts';
@@ -62,6 +63,8 @@ const FORGET_PERIOD_MS = 2_000;
 const SAVED_PERIOD_MS = 1_000;
 /** A restart budget refills without any event, so a watched supervisor is resent this often. */
 const SUPERVISOR_PERIOD_MS = 1_000;
+/** The most paused moments. Each keeps every actor's snapshot and steps from being collected. */
+const PAUSES_MAX = 8;
 
 type Send = Extract<ToMain, { type: 'send' }>;
 
@@ -78,6 +81,8 @@ export class Session {
   readonly #feeds = new Map<number, () => void>();
   /** The tree that the next Stately receiver gets. */
   statelyTree: Tree | undefined;
+  /** By viewer, oldest first. */
+  readonly #pauses = new Map<number, HeldDetails>();
   readonly #followed = new Set<string>();
   #recording: Recorder | undefined;
   #watched: readonly string[] = [];
@@ -246,8 +251,23 @@ export class Session {
     else if (message.type === 'question') void this.#reply(message.id, message.question);
     else if (message.type === 'receiving') this.#feed(message.receiver, message.isOn);
     else if (message.type === 'send') this.#sendFor(message);
-    else if (message.type === 'ping')
-      this.#notify({ type: 'sent', viewer: message.viewer, message: { type: 'pong' } });
+    else if (message.type === 'ping') this.#tell(message.viewer, { type: 'pong' });
+    else if (message.type === 'pause') this.#pause(message.viewer, message.isOn);
+    else if (message.type === 'held') {
+      const { viewer, path } = message;
+      this.#tell(viewer, { type: 'held', path, details: this.#pauses.get(viewer)?.get(path)?.() });
+    }
+  }
+
+  /** No actor runs during this call, so the rows, the log and the details are of one moment. */
+  #pause(viewer: number, isOn: boolean): void {
+    this.#pauses.delete(viewer);
+    if (!isOn) return;
+    const [oldest = 0] = this.#pauses.keys();
+    if (this.#pauses.size >= PAUSES_MAX) this.#pauses.delete(oldest);
+    this.#pauses.set(viewer, this.#recorder.hold());
+    this.#flush();
+    this.#tell(viewer, { type: 'paused', atMs: Date.now(), machines: this.#recorder.machines() });
   }
 
   #feed(receiver: number, isOn: boolean): void {
@@ -272,6 +292,7 @@ export class Session {
     clearInterval(this.#timer);
     this.#timer = undefined;
     this.#watched = [];
+    this.#pauses.clear();
     this.#extension?.follow([]);
   }
 
@@ -419,7 +440,11 @@ export class Session {
     const maySend = (this.#members.get(root) ?? this.#apps.get(root))?.allowSend !== false;
     const ok = maySend && this.#trees.at(path, (tree, own) => tree.send(own, event)) === true;
     this.#auditAction(path, `sent ${event.type} from the inspector${ok ? '' : ': not delivered'}`);
-    this.#notify({ type: 'sent', viewer, message: { type: 'sent', path, event: event.type, ok } });
+    this.#tell(viewer, { type: 'sent', path, event: event.type, ok });
+  }
+
+  #tell(viewer: number, message: ServerMessage): void {
+    this.#notify({ type: 'sent', viewer, message });
   }
 
   #notify(message: ToServer): void {

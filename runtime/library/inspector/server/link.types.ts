@@ -71,6 +71,9 @@ export type ToMain =
   /** The first viewer arrived, or the last one left. */
   | { readonly type: 'looking'; readonly isOn: boolean }
   | { readonly type: 'ping'; readonly viewer: number }
+  | { readonly type: 'pause'; readonly viewer: number; readonly isOn: boolean }
+  /** Asks for an actor's details at the viewer's pause. */
+  | { readonly type: 'held'; readonly viewer: number; readonly path: string }
   | { readonly type: 'watching'; readonly paths: readonly string[] }
   /** A Stately receiver connected or disconnected. */
   | { readonly type: 'receiving'; readonly receiver: number; readonly isOn: boolean }

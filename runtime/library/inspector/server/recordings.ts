@@ -88,6 +88,7 @@ export class ReplayViewer {
       case 'follow':
         if (message.view !== null) void this.#sendView(message.view);
         return;
+      case 'pause':
       case 'send':
         refuseFrame(this.#socket, 'MESH_ERR_INSPECT_READ_ONLY', 'A recording is read-only.');
     }

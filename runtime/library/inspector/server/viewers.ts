@@ -40,6 +40,7 @@ interface Viewer {
   readonly user: AuthenticatedUser;
   /** Whether the viewer has the full state and only needs deltas. */
   isCurrent: boolean;
+  isPaused: boolean;
   cursor: number | undefined;
   /** The groups whose actors the viewer wants, or undefined for all actors. */
   only: readonly string[] | undefined;
@@ -79,6 +80,7 @@ export class Viewers {
       socket,
       user,
       isCurrent: false,
+      isPaused: false,
       cursor: undefined,
       only: undefined,
       watched: null,
@@ -133,6 +135,7 @@ export class Viewers {
 
   #leave(viewer: Viewer): void {
     this.#viewers.delete(viewer.id);
+    this.#pause(viewer, false);
     if (viewer.watched !== null) this.#reportWatched();
     if (viewer.followed !== null) this.#reportFollowed();
     this.#reportViewing();
@@ -166,6 +169,9 @@ export class Viewers {
       viewer.watched = message.path;
       this.#reportViewing();
       this.#reportWatched();
+      this.#askHeld(viewer);
+    } else if (message.type === 'pause') {
+      this.#pause(viewer, message.isOn);
     } else if (message.type === 'follow') {
       viewer.followed = message.view;
       viewer.encode = this.#policy?.createEncoder(user, message.takesChanges === true);
@@ -182,6 +188,18 @@ export class Viewers {
       const { path, event } = message;
       this.#options.notify({ type: 'send', viewer: viewer.id, path, event });
     }
+  }
+
+  #pause(viewer: Viewer, isOn: boolean): void {
+    if (viewer.isPaused === isOn) return;
+    viewer.isPaused = isOn;
+    this.#options.notify({ type: 'pause', viewer: viewer.id, isOn });
+    this.#askHeld(viewer);
+  }
+
+  #askHeld({ id, isPaused, watched }: Viewer): void {
+    if (isPaused && watched !== null)
+      this.#options.notify({ type: 'held', viewer: id, path: watched });
   }
 
   #reportWatched(): void {
@@ -265,6 +283,7 @@ const schema: z.ZodType<ClientMessage> = z.discriminatedUnion('type', [
     only: z.array(PATH).max(100).optional(),
   }),
   z.strictObject({ type: z.literal('ping') }),
+  z.strictObject({ type: z.literal('pause'), isOn: z.boolean() }),
   z.strictObject({ type: z.literal('watch'), path: PATH.nullable() }),
   z.strictObject({
     type: z.literal('follow'),

@@ -8,6 +8,7 @@ import {
   charts,
   chosenMachine,
   coverages,
+  details as shownDetails,
   earlierLog,
   editorUrl,
   go,
@@ -16,6 +17,11 @@ import {
   hasMesh,
   lastSeenMs,
   isLive,
+  isPauseWanted,
+  liveScene,
+  pastSeq,
+  sending,
+  togglePause,
   liveActors,
   liveDetails,
   savedRows,
@@ -101,6 +107,7 @@ export function connect(): void {
   effect(sendWatch);
   effect(sendFollow);
   effect(sendSeek);
+  effect(sendPause);
   effect(() => {
     document.title = `${title.value} · ${route.value.subject ?? route.value.page}`;
   });
@@ -117,7 +124,7 @@ function pollAndPing(): void {
   const { page } = route.value;
   if (page === 'machines') void loadMachines();
   if (page === 'cluster') void loadCluster();
-  const chart = page === 'machines' ? chosenMachine.value?.key : liveDetails.value?.machine;
+  const chart = page === 'machines' ? chosenMachine.value?.key : shownDetails.value?.machine;
   if (chart && (page === 'machines' || page === 'actors')) void loadChart(chart);
   // Tests may have run since.
   if (chart && page === 'machines') void loadCoverage(chart);
@@ -143,6 +150,12 @@ function open(): void {
     sendResume();
     sendWatch();
     sendFollow();
+    // The answer to an event that was sent on the old connection will not come.
+    if (sending.peek()?.outcome === 'pending')
+      sending.value &&= { ...sending.value, outcome: 'unknown' };
+    if (frozen.peek() === null) return;
+    togglePause();
+    showToast('The pause has ended, because the connection was lost.');
   });
   opened.addEventListener('message', ({ data }) => {
     pings = 0;
@@ -198,6 +211,7 @@ function startOver(): void {
 function forget(): void {
   batch(() => {
     forgetActors();
+    sending.value = null;
     ui.peek().onForget?.();
   });
 }
@@ -206,6 +220,7 @@ function forgetActors(): void {
   cursor = 0;
   batch(() => {
     frozen.value = null;
+    isPauseWanted.value = false;
     liveActors.value = new Map();
     liveEnded.value = [];
     liveLog.value = earlierLog.value = [];
@@ -250,6 +265,22 @@ function sendWatch(): void {
   notify({ type: 'watch', path: page === 'actors' ? subject : null });
 }
 
+/** The view stops at once, and moves to the server's moment when the server has kept one. */
+function sendPause(): void {
+  const isOn = isPauseWanted.value || pastSeq.value !== null;
+  if (isOn === (frozen.value !== null) || (isOn && liveActors.value.size === 0)) return;
+  frozen.value = isOn ? liveScene(lastSeenMs.peek()) : null;
+  notify({ type: 'pause', isOn });
+}
+
+function applyHeld({ path, details }: Extract<ServerMessage, { type: 'held' }>): void {
+  if (frozen.value === null) return;
+  // The server keeps no actor that is read from its journal, but the page may have it.
+  const saved = frozen.value.details?.saved ? frozen.value.details : null;
+  frozen.value = { ...frozen.value, details: details ?? saved, answered: path };
+  if (details?.machine) void loadChart(details.machine);
+}
+
 function sendFollow(): void {
   const view = currentPage.value?.view?.(route.value.subject) ?? null;
   if (view !== null || followed !== null) notify({ type: 'follow', view, takesChanges: true });
@@ -288,13 +319,23 @@ function onMessage(message: ServerMessage): void {
       savedRows.value = undefined;
       whyAbsent.value = message.why;
       return;
+    case 'paused':
+      frozen.value &&= { ...liveScene(message.atMs), machines: message.machines };
+      return;
+    case 'held':
+      applyHeld(message);
+      return;
     case 'pong':
       return;
     case 'sent':
       if (message.ok) showToast(`${message.event} was sent to ${message.path}`);
-      else showToast(`${message.event} could not be delivered to ${message.path}`, true);
+      else if (!sending.value)
+        showToast(`${message.event} could not be delivered to ${message.path}`, true);
+      if (sending.value?.outcome === 'pending')
+        sending.value = message.ok ? null : { ...sending.value, outcome: 'undelivered' };
       return;
     case 'refused':
+      sending.value &&= { ...sending.value, outcome: 'undelivered' };
       showToast(`${message.message} (${message.code})`, true);
       return;
     default:

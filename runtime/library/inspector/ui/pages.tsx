@@ -6,7 +6,7 @@ import { ClusterPage } from './parts/pages/cluster-page.tsx';
 import { MachineList } from './parts/pages/machine-list.tsx';
 import { Divider } from './parts/panes.tsx';
 import { Tree } from './parts/tree.tsx';
-import { hasCluster, hasFlows, hasMesh, recording } from './store.ts';
+import { hasCluster, hasFlows, hasMesh, lowerTab, recording } from './store.ts';
 import type { PageDefinition } from './ui.types.ts';
 
 export const INSPECTOR_PAGES: readonly PageDefinition[] = [
@@ -22,7 +22,7 @@ export const INSPECTOR_PAGES: readonly PageDefinition[] = [
         <EventLog isWhole={false} />
         <Divider pane="side" />
         <Divider pane="tree" />
-        <Divider pane="log" />
+        <Divider pane={lowerTab.value} />
       </>
     ),
   },

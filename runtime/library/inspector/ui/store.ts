@@ -11,9 +11,11 @@ import {
   isEndedGroup,
   nearestAbove,
 } from './tree-rows.ts';
-import { SERVER_PAGES, hashOf, routeOf, type Route, PINS_MAX } from './route.ts';
+import { leavesOf } from './names.ts';
+import { rewound, type TreeAndLog } from './rewind.ts';
+import { ACTOR_PAGES, SERVER_PAGES, hashOf, routeOf, type Route, PINS_MAX } from './route.ts';
 import type { ClusterView, CoverageView, RecordingInfo, ClusterPage } from './views.types.ts';
-import type { ActorDetails, ActorRow, LogRow, MachineRow } from './wire.types.ts';
+import type { ActorDetails, ActorRow, MachineRow } from './wire.types.ts';
 import type { UiDefinition } from './ui.types.ts';
 
 export interface DrawnChart {
@@ -21,11 +23,23 @@ export interface DrawnChart {
 }
 
 /** The live data that pausing freezes. */
-export interface Scene {
-  readonly actors: ReadonlyMap<string, ActorRow>;
-  readonly ended: readonly ActorRow[];
-  readonly log: readonly LogRow[];
+export interface Scene extends TreeAndLog {
   readonly details: ActorDetails | null;
+  readonly savedRows: readonly ActorRow[] | undefined;
+  readonly atMs: number;
+  /** Absent until the server has confirmed the pause. */
+  readonly machines?: readonly MachineRow[];
+  /** The path for which the server has last answered, with or without details. */
+  readonly answered?: string;
+}
+
+/** The event in the Send dialog, and what became of it. */
+export interface Sending {
+  readonly path: string;
+  readonly event: string;
+  /** The guard that rejects this event if it has no payload. */
+  readonly guard: string | undefined;
+  readonly outcome?: 'pending' | 'undelivered' | 'unknown';
 }
 
 export interface ToastMessage {
@@ -70,6 +84,9 @@ export const liveDetails = signal<Scene['details']>(null);
 export const savedRows = signal<readonly ActorRow[] | undefined>(undefined);
 /** The data shown while the view is paused. */
 export const frozen = signal<Scene | null>(null);
+/** Whether the user has asked for a pause. Stepping back pauses the view too. */
+export const isPauseWanted = signal(false);
+export const sending = signal<Sending | null>(null);
 export const charts = signal<ReadonlyMap<string, DrawnChart>>(new Map());
 export const machines = signal<readonly MachineRow[] | null>(null);
 export const coverages = signal<ReadonlyMap<string, CoverageView>>(new Map());
@@ -84,8 +101,8 @@ export const closed = signal<ReadonlySet<string>>(new Set());
 /** The statechart's scale, or null to choose one automatically. */
 export const zoom = signal<number | null>(null);
 export const isHelpOpen = signal(false);
-export const lowerTab = signal<'log' | 'sequence'>('log');
 export const route = signal<Route>(routeOf(location.hash));
+export const lowerTab = signal<'log' | 'sequence'>(route.peek().pins[0] ? 'sequence' : 'log');
 /** The current time, updated every second. */
 export const now = signal(Date.now());
 
@@ -108,14 +125,43 @@ export function readRoute(): void {
   route.value = routeOf(location.hash, ui.peek().pages);
 }
 
-export const isPaused = computed(() => frozen.value !== null);
-export const actors = computed(() => (frozen.value ?? { actors: liveActors.value }).actors);
-export const log = computed(() => (frozen.value ?? { log: liveLog.value }).log);
-/**
- * While paused, the selected actor stays frozen, but an actor selected afterwards is shown live.
- */
-export const details = computed(() =>
-  frozen.value?.details?.path === route.value.subject ? frozen.value.details : liveDetails.value,
+/** The other pages cannot be paused, and stay live. */
+export const paused = computed(() =>
+  ACTOR_PAGES.includes(route.value.page) ? frozen.value : null,
+);
+export const isPaused = computed(() => paused.value !== null);
+/** The earlier step of a live tree that is displayed. The server of a recording seeks by itself. */
+export const pastSeq = computed(() =>
+  recording.value || route.value.page !== 'actors' ? null : route.value.at,
+);
+const scene = computed((): TreeAndLog | null => {
+  if (paused.value === null || pastSeq.value === null) return paused.value;
+  const past = rewound(paused.value, pastSeq.value);
+  const row = past.actors.get(details.value?.path ?? '');
+  if (!row?.machine || !step.value) return past;
+  const state = leavesOf(step.value.active).join(', ');
+  return { ...past, actors: new Map(past.actors).set(row.path, { ...row, state }) };
+});
+export const actors = computed(() => scene.value?.actors ?? liveActors.value);
+export const log = computed(() => scene.value?.log ?? liveLog.value);
+export const details = computed(() => {
+  const shown = paused.value ? paused.value.details : liveDetails.value;
+  return shown?.path === route.value.subject ? shown : null;
+});
+
+/** The log row of the newest root that has exited, unless another tree has taken its name. */
+export const endedTree = computed(() =>
+  liveLog.value.findLast(
+    ({ kind, path, seq }) =>
+      kind === 'stop' &&
+      seq > 0 &&
+      !path.includes('/') &&
+      liveActors.value.get(path)?.status !== 'running',
+  ),
+);
+/** Whether the inspector has closed because its last tree ended. */
+export const isOver = computed(
+  () => !isLive.value && liveActors.value.has(endedTree.value?.path ?? ''),
 );
 
 export const filterTest = computed(() =>
@@ -137,18 +183,19 @@ export const shownActors = computed(() =>
     ? actors.value
     : new Map([...actors.value].filter(([path]) => !isInternal(path))),
 );
-export const endedActors = computed(() => frozen.value?.ended ?? liveEnded.value);
-const treeActors = computed(() =>
+export const endedActors = computed(() => scene.value?.ended ?? liveEnded.value);
+export const treeActors = computed(() =>
   withEnded(
-    withSaved(shownActors.value, savedRows.value ?? []),
+    withSaved(shownActors.value, (paused.value ? paused.value.savedRows : savedRows.value) ?? []),
     endedActors.value.filter(({ path }) => showsInternals.value || !isInternal(path)),
   ),
 );
 export const children = computed(() => childrenOf(treeActors.value));
 /** The path of the selected row. An actor that ends while it is selected moves to a row of its own. */
 export const selectedPath = computed(() => {
-  const { subject } = route.value;
-  return (details.value?.path === subject ? details.value?.ended?.path : undefined) ?? subject;
+  const { ended } = details.value ?? {};
+  const endsLater = pastSeq.value !== null && !treeActors.value.has(ended?.path ?? '');
+  return (endsLater ? ended?.endedFrom : ended?.path) ?? route.value.subject;
 });
 export const rows = computed(() => {
   const group = treeActors.value.get(selectedPath.value ?? '')?.parent ?? '';
@@ -169,37 +216,44 @@ export const hiddenRestarts = computed(() => {
 const isPast = computed(() => route.value.at !== null);
 /** The selected past step, or undefined for the live view. */
 export const step = computed(() => (isPast.value ? shownStep.value : undefined));
+/** The selected actor's steps, starting with the oldest state that is known. */
+export const steps = computed(() => {
+  const { firstSeen, steps: recorded = [] } = details.value ?? {};
+  return firstSeen ? [firstSeen, ...recorded] : recorded;
+});
 /** The step being displayed: the selected one, or else the newest. */
 export const shownStep = computed(() => {
-  const steps = details.value?.steps ?? [];
   const { at } = route.value;
-  if (at === null) return steps.at(-1);
-  // In a recording, the selected step may belong to another actor.
-  return recording.value
-    ? steps.findLast(({ seq }) => seq <= at)
-    : steps.find(({ seq }) => seq === at);
+  // The selected step may belong to another actor.
+  const index = steps.value.findLastIndex(({ seq }) => seq <= (at ?? Infinity));
+  const isInGap = steps.value[index + 1]?.event === '(steps skipped)';
+  return isInGap && steps.value[index]?.seq !== at ? undefined : steps.value[index];
 });
 /** The sequence numbers of the log rows that can be selected as a step. */
-export const moments = computed(() => new Set(details.value?.steps.map(({ seq }) => seq)));
+export const moments = computed(() => new Set(steps.value.map(({ seq }) => seq)));
 /** The displayed point in time, which ages are relative to. */
 export const shownAtMs = computed(() => {
-  const info = recording.value;
-  if (!info) return now.value;
   const { at } = route.value;
-  return at === null ? info.endedAtMs : (log.value.find(({ seq }) => seq >= at)?.atMs ?? now.value);
+  const endMs = recording.value?.endedAtMs ?? paused.value?.atMs ?? now.value;
+  if (at === null) return endMs;
+  return log.value.find(({ seq }) => seq >= at)?.atMs ?? step.value?.atMs ?? endMs;
 });
 
-/**
- * Only a recording keeps the selected step when navigating, because live steps belong to one actor.
- */
-const momentOnOtherPages = (): number | null => (recording.value ? route.value.at : null);
+/** Only a recording can show every page at an earlier step. */
+const momentOn = (page: Route['page']): number | null =>
+  recording.value || (page === 'actors' && pastSeq.value !== null) ? route.value.at : null;
 
 /** Sorted by name, with machines that have no actors last. */
-export const machineRows = computed(() =>
-  machines.value?.toSorted(
+export const machineRows = computed(() => {
+  const counted = paused.value?.machines;
+  const unused = machines.value?.map((row) => ({ ...row, actors: 0, standing: {} })) ?? [];
+  const rows = counted
+    ? [...new Map([...unused, ...counted].map((row) => [row.key, row])).values()]
+    : machines.value;
+  return rows?.toSorted(
     (a, b) => Number(b.actors > 0) - Number(a.actors > 0) || (a.key < b.key ? -1 : 1),
-  ),
-);
+  );
+});
 /** The selected machine, or else the first. */
 export const chosenMachine = computed(
   () => machineRows.value?.find(({ key }) => key === route.value.subject) ?? machineRows.value?.[0],
@@ -209,7 +263,7 @@ export const chosenMachine = computed(
 export function go(change: Partial<Route>): void {
   const next = { ...route.value, ...change };
   const isElse = next.subject !== route.value.subject || next.page !== route.value.page;
-  if (isElse && !('at' in change)) Object.assign(next, { at: momentOnOtherPages() });
+  if (isElse && !('at' in change)) Object.assign(next, { at: momentOn(next.page) });
   // A new page or subject adds a history entry. A step or filter change does not.
   history[isElse ? 'pushState' : 'replaceState'](null, '', hashOf(next));
   route.value = SERVER_PAGES.includes(next.page) ? next : { ...next, server: undefined };
@@ -217,7 +271,7 @@ export function go(change: Partial<Route>): void {
 
 /** Returns a link to a page, keeping the parts of the current route that apply there. */
 export const linkTo = (page: Route['page'], subject: string | null = null, filter = ''): string =>
-  hashOf({ ...route.value, page, subject, at: momentOnOtherPages(), filter });
+  hashOf({ ...route.value, page, subject, at: momentOn(page), filter });
 
 export function select(path: string): void {
   if (route.value.subject === path && route.value.page === 'actors') return;
@@ -236,15 +290,22 @@ export function toggle(path: string): void {
 
 /** Pauses or resumes the view. */
 export function togglePause(): void {
-  frozen.value = frozen.value
-    ? null
-    : {
-        actors: liveActors.value,
-        ended: liveEnded.value,
-        log: liveLog.value,
-        details: liveDetails.value,
-      };
+  if (recording.value || !(frozen.value || ACTOR_PAGES.includes(route.value.page))) return;
+  batch(() => {
+    isPauseWanted.value = frozen.value === null;
+    if (pastSeq.value !== null) go({ at: null });
+  });
 }
+
+/** Returns the live data, to be kept as the paused moment. */
+export const liveScene = (atMs: number): Scene => ({
+  actors: liveActors.peek(),
+  ended: liveEnded.peek(),
+  log: liveLog.peek(),
+  details: liveDetails.peek(),
+  savedRows: savedRows.peek(),
+  atMs,
+});
 
 /** Pins or unpins an actor in the sequence diagram. A fourth pin replaces the oldest. */
 export function pin(path: string): void {

@@ -151,7 +151,7 @@ export function overviewOf(actors: Iterable<ActorRow>): OverviewRows {
     if (row.restarts > 0) insertRanked(restarted, row, (one) => one.restarts);
     if (row.machine === null) continue;
     machines++;
-    insertRanked(busiest, row, (one) => one.events);
+    if (row.events > 0) insertRanked(busiest, row, (one) => one.events);
   }
   return { supervisors, machines, restarts, crashed, busiest, restarted };
 }

@@ -238,6 +238,10 @@ export type ServerMessage =
   | { readonly type: 'details'; readonly details: ActorDetails }
   /** There is no actor at the watched path, or it could not be read for the reason in `why`. */
   | { readonly type: 'absent'; readonly path: string; readonly why?: string }
+  /** The rows that were sent before this message are those of the paused moment. */
+  | { readonly type: 'paused'; readonly atMs: number; readonly machines: readonly MachineRow[] }
+  /** The watched actor at the paused moment, if it is known. */
+  | { readonly type: 'held'; readonly path: string; readonly details?: ActorDetails | undefined }
   | { readonly type: 'sent'; readonly path: string; readonly event: string; readonly ok: boolean }
   | { readonly type: 'pong' }
   | { readonly type: 'refused'; readonly code: string; readonly message: string }
@@ -262,6 +266,8 @@ export type ClientMessage =
     }
   /** The runtime's main thread answers pings, so a frozen runtime does not. */
   | { readonly type: 'ping' }
+  /** Keeps or releases the present moment. Live updates continue. */
+  | { readonly type: 'pause'; readonly isOn: boolean }
   | { readonly type: 'watch'; readonly path: string | null }
   /**
    * Subscribes to a view, replacing the previous subscription. With `takesChanges`, the view

@@ -3,11 +3,17 @@ import {
   appsUrl,
   charts,
   details,
+  go,
+  isLive,
   isPaused,
+  paused,
+  pastSeq,
+  selectedPath,
   linkTo,
   pin,
   recording,
   route,
+  shownAtMs,
   shownStep,
   step,
   whyAbsent,
@@ -18,7 +24,7 @@ import type { ActorDetails, ActorRow } from '../wire.types.ts';
 import { isEndedGroup, overviewOf } from '../tree-rows.ts';
 import { ChartFrame } from './chart/chart-frame.tsx';
 import { CrashBanner } from './crash.tsx';
-import { Empty, Figure } from './panel.tsx';
+import { Empty, Figure, Hint } from './panel.tsx';
 import { Facts } from './facts.tsx';
 import { Icon } from './icon.tsx';
 import { PastBanner, RecordingScrubber, Scrubber } from './scrubber.tsx';
@@ -92,8 +98,27 @@ function Absent({ path }: { readonly path: string | null }) {
         <Empty title="Ended actors">
           The newest 100 actors that have finished, stopped or crashed stay readable.
         </Empty>
+      ) : details.value ? (
+        <Empty title={`${path} is not known for this step`}>
+          The inspector has kept no step of this actor from that time.{' '}
+          <button type="button" class="link" onClick={() => go({ at: null })}>
+            Show its latest state
+          </button>
+        </Empty>
+      ) : !isLive.value ? (
+        <Empty title={`${path} cannot be shown`}>
+          Its details were not loaded before the connection closed.
+        </Empty>
+      ) : paused.value && paused.value.answered !== path ? (
+        <Empty title="Loading the paused moment…" />
+      ) : paused.value ? (
+        <Empty title={`${path} is not known for the paused moment`}>
+          It was not running in this process, or the moment is no longer kept. Resume to see it.
+        </Empty>
       ) : whyAbsent.value ? (
-        <Empty title={`${path} cannot be read`}>{whyAbsent.value}</Empty>
+        <Empty title={`${path} cannot be read`}>
+          <Hint text={whyAbsent.value} />
+        </Empty>
       ) : (
         <Empty title={`${path} was not found`}>
           {actors.value.has(path)
@@ -112,7 +137,7 @@ function Bar({ shown, row }: { readonly shown: ActorDetails; readonly row?: Acto
     <div class="bar">
       <h2>{row ? nameOf(row) : shown.path.split('/').at(-1)}</h2>
       {row && <Status status={shownStatus(row)} />}
-      {shown.ended && <span class="chip plain">ended</span>}
+      {row?.endedFrom && <span class="chip plain">ended</span>}
       {shown.saved && <span class="chip plain">last commit</span>}
       {shown.childPath && (
         <span class="chip plain" title={`Send events to ${shown.childPath}`}>
@@ -128,11 +153,12 @@ function Bar({ shown, row }: { readonly shown: ActorDetails; readonly row?: Acto
           {shown.machine}
         </a>
       )}
-      {shown.tags.map((tag) => (
-        <span class="chip plain" key={tag}>
-          #{tag}
-        </span>
-      ))}
+      {pastSeq.value === null &&
+        shown.tags.map((tag) => (
+          <span class="chip plain" key={tag}>
+            #{tag}
+          </span>
+        ))}
       <button
         type="button"
         class="push"
@@ -151,18 +177,18 @@ function Bar({ shown, row }: { readonly shown: ActorDetails; readonly row?: Acto
 export function ActorView() {
   const shown = details.value;
   const { subject } = route.value;
-  if (!shown || shown.path !== subject) return <Absent path={subject} />;
-  const row = shown.ended ?? actors.value.get(shown.path);
+  if (!shown || (pastSeq.value !== null && !step.value)) return <Absent path={subject} />;
+  const row = actors.value.get(selectedPath.value ?? '') ?? shown.ended;
   const given = row ? { shown, row } : { shown };
   return (
     <>
       <section class={`panel view ${isPaused.value ? 'still' : ''}`} aria-label="Statechart">
         <Bar {...given} />
-        <CrashBanner shown={shown} />
-        <Picture {...given} />
-        {!shown.saved && (shown.machine !== null || recording.value) && (
-          <Scrubber steps={shown.steps} />
+        {(pastSeq.value === null || (shown.crash?.atMs ?? 0) < shownAtMs.value) && (
+          <CrashBanner shown={shown} />
         )}
+        <Picture {...given} />
+        {!shown.saved && (shown.machine !== null || recording.value) && <Scrubber />}
       </section>
       <Facts {...given} />
     </>

@@ -4,7 +4,7 @@ import { frameOf, type Frame } from '../stack-frames.ts';
 import { editorUrl, endedActors, linkTo, shownAtMs } from '../store.ts';
 import type { ActorDetails, Crash } from '../wire.types.ts';
 import { Icon } from './icon.tsx';
-import { Dialog } from './panel.tsx';
+import { Dialog, Hint } from './panel.tsx';
 
 /** The dialog is not part of a log row, which may scroll out of the document while it is open. */
 const opened = signal<Crash | undefined>(undefined);
@@ -13,7 +13,8 @@ const framesOf = ({ frames }: Crash): Frame[] =>
   frames.map((text) => frameOf(text, editorUrl.value));
 
 /** The supervisor's message starts with the actor's path, which the page already shows. */
-const errorOf = ({ message }: Crash): string => message.replace(/^\S+ crashed with /, '');
+export const errorOf = ({ message }: Pick<Crash, 'message'>): string =>
+  message.replace(/^\S+ crashed with /, '');
 
 const Where = ({ crash: { atMs, event, state } }: { readonly crash: Crash }) => (
   <>
@@ -50,7 +51,9 @@ export function CrashDialog() {
     else runs.push([frame]);
   return (
     <Dialog name="Stack trace" onClose={() => (opened.value = undefined)}>
-      <p class="crash-error">{errorOf(crash)}</p>
+      <p class="crash-error">
+        <Hint text={errorOf(crash)} />
+      </p>
       <p>
         Crashed <Where crash={crash} />
         {crash.detail !== undefined && (
@@ -116,12 +119,10 @@ export function CrashBanner({
     <div class={isOwn ? 'crash-banner own' : 'crash-banner'} data-fact="last-error">
       <Icon name="warning" />
       <p>
-        <b title={errorOf(crash)}>{errorOf(crash)}</b>
-        {isOwn
-          ? 'Crashed'
-          : status === 'failed'
-            ? 'Failed with a handled error'
-            : 'Last crashed'}{' '}
+        <b title={errorOf(crash)}>
+          <Hint text={errorOf(crash)} />
+        </b>
+        {isOwn ? 'Crashed' : status === 'failed' ? 'Failed with a handled error' : 'Last crashed'}{' '}
         <Where crash={crash} />
       </p>
       <CrashLinks crash={crash} />

@@ -23,7 +23,7 @@ import type { LogKind, LogRow } from '../wire.types.ts';
 import { openRecording } from '../api.ts';
 import { Empty, useWindow } from './panel.tsx';
 import { save } from './chart/exports.tsx';
-import { CrashLinks } from './crash.tsx';
+import { CrashLinks, errorOf } from './crash.tsx';
 import { Icon } from './icon.tsx';
 import { RecordingScrubber } from './scrubber.tsx';
 import { Sequence } from './sequence.tsx';
@@ -112,10 +112,10 @@ function Line({ row, index }: { readonly row: LogRow; readonly index: number }) 
         {lineText(row)}
         {row.crash && <CrashLinks crash={row.crash} />}
         {row.refusedBy !== undefined && <i> ✗ {row.refusedBy}</i>}
-        {row.detail !== undefined && <small> {row.detail}</small>}
+        {row.detail !== undefined && <small> {errorOf({ message: row.detail })}</small>}
         {row.dueAtMs !== undefined && <small>: fires {due(row.dueAtMs, row.atMs)}</small>}
       </span>
-      <span role="cell" class="state">
+      <span role="cell" class="state" title={row.state}>
         {row.state ?? ''}
       </span>
     </div>
@@ -211,7 +211,7 @@ function List({ rows }: { readonly rows: readonly LogRow[] }) {
   const { at } = route.value;
   useEffect(() => {
     const { current } = box;
-    if (!current || isPaused.value) return;
+    if (!current) return;
     const index = recording.value && at !== null ? rows.findIndex(({ seq }) => seq >= at) : -1;
     current.scrollTop =
       index < 0 ? current.scrollHeight : index * ROW_HEIGHT - current.clientHeight / 2;

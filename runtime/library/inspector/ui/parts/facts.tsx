@@ -1,6 +1,4 @@
-import { useState } from 'preact/hooks';
 import { Fragment, type ComponentChild } from 'preact';
-import { typedJson } from '../../../../../machines/kernel/json.ts';
 import {
   actors,
   canSend,
@@ -8,6 +6,9 @@ import {
   go,
   hasMesh,
   isPaused,
+  pastSeq,
+  sending,
+  steps,
   linkTo,
   recording,
   route,
@@ -30,10 +31,9 @@ import {
 } from '../names.ts';
 import type { Accepted, ActorDetails, ActorRow, Json } from '../wire.types.ts';
 import { collectionOf, type Collection } from '../collections.ts';
-import { send } from '../live.ts';
 import { Calls } from './calls.tsx';
 import { Icon } from './icon.tsx';
-import { Dialog } from './panel.tsx';
+import { Hint } from './panel.tsx';
 
 /** An actor's path, with a link to each ancestor. */
 function Path({ path }: { readonly path: string }) {
@@ -57,13 +57,7 @@ function Path({ path }: { readonly path: string }) {
 const maySend = (): boolean =>
   canSend.value && (sendsTo.value?.includes(route.value.subject?.split('/')[0] ?? '') ?? true);
 
-function Possible({
-  one,
-  onSend,
-}: {
-  readonly one: Accepted;
-  readonly onSend: (event: string) => void;
-}) {
+function Possible({ one }: { readonly one: Accepted }) {
   const { event, isEnabled, guard, isUnchecked } = one;
   const verdict = isEnabled ? 'depends on the event data' : 'is false';
   return (
@@ -73,7 +67,7 @@ function Possible({
         class="event"
         disabled={!maySend() || recording.value !== null}
         title={maySend() ? 'Send this event…' : 'The inspector is read-only'}
-        onClick={() => onSend(event)}
+        onClick={() => (sending.value = { path: route.value.subject ?? '', event, guard })}
       >
         <Icon name={isEnabled ? 'send' : 'cross'} />
         {event}
@@ -143,24 +137,26 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
       {shown.saved ? (
         <SavedFacts shown={shown} saved={shown.saved} />
       ) : (
-        <>
-          <dt>{row?.status ?? shown.status}</dt>
-          <dd>
-            {row &&
-              (row.endedFrom
-                ? ago(row.sinceMs, shownAtMs.value)
-                : `for ${duration(Math.max(0, shownAtMs.value - row.sinceMs))}`)}
-          </dd>
-          <Restarts shown={shown} own={row?.restarts ?? 0} />
-          {shown.lastRunAtMs !== undefined && (
-            <>
-              <dt>last run</dt>
-              <dd data-fact="last-run">{ago(shown.lastRunAtMs, shownAtMs.value)}</dd>
-            </>
-          )}
-          <dt>events</dt>
-          <dd>{row?.events ?? 0}</dd>
-        </>
+        pastSeq.value === null && (
+          <>
+            <dt>{row?.status ?? shown.status}</dt>
+            <dd>
+              {row &&
+                (row.endedFrom
+                  ? ago(row.sinceMs, shownAtMs.value)
+                  : `for ${duration(Math.max(0, shownAtMs.value - row.sinceMs))}`)}
+            </dd>
+            <Restarts shown={shown} own={row?.restarts ?? 0} />
+            {shown.lastRunAtMs !== undefined && (
+              <>
+                <dt>last run</dt>
+                <dd data-fact="last-run">{ago(shown.lastRunAtMs, shownAtMs.value)}</dd>
+              </>
+            )}
+            <dt>events</dt>
+            <dd>{row?.events ?? 0}</dd>
+          </>
+        )
       )}
     </dl>
   );
@@ -195,7 +191,9 @@ const SavedFacts = ({ shown, saved }: SavedFactsProps) => (
     {saved.suspended && (
       <>
         <dt>suspended</dt>
-        <dd class="hot">{saved.suspended.reason}</dd>
+        <dd class="hot">
+          <Hint text={saved.suspended.reason} />
+        </dd>
       </>
     )}
   </>
@@ -225,6 +223,7 @@ const LastSteps = ({ shown: { steps } }: { readonly shown: ActorDetails }) =>
       <h3>Recent steps</h3>
       <ul class="moments" aria-label="Recent steps">
         {steps
+          .filter(({ seq }) => seq <= (pastSeq.value ?? seq))
           .slice(-LISTED_STEPS_MAX)
           .toReversed()
           .map(({ seq, atMs, event, name, detail, active }, index) => (
@@ -248,10 +247,9 @@ const LastSteps = ({ shown: { steps } }: { readonly shown: ActorDetails }) =>
 
 /** The selected actor's details, accepted events and context. */
 export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly row?: ActorRow }) {
-  const [chosen, setChosen] = useState<string | null>(null);
   const at = step.value;
-  const index = shown.steps.findIndex((one) => one === shownStep.value);
-  const before = shown.steps[index - 1]?.context;
+  const index = steps.value.findIndex((one) => one === shownStep.value);
+  const before = steps.value[index - 1]?.context;
   return (
     <aside class="panel facts" aria-label="Details">
       <div class="bar">
@@ -260,6 +258,7 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
       </div>
       <div class="scrolled" tabIndex={0} role="region" aria-label="Scrollable details">
         <Numbers shown={shown} {...(row ? { row } : {})} />
+        {at && <p class="fine">Timers and accepted events are not kept for earlier steps.</p>}
         {!at && <Calls calls={shown.calls} />}
         {!at && <Timers shown={shown} />}
         {!at && shown.accepts.length > 0 && (
@@ -267,7 +266,7 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
             <h3>{isPaused.value ? 'Accepted events (paused)' : 'Accepted events'}</h3>
             <ul class="accepts">
               {possibleFirst(shown.accepts).map((one) => (
-                <Possible key={one.event} one={one} onSend={setChosen} />
+                <Possible key={one.event} one={one} />
               ))}
             </ul>
             {!maySend() && recording.value === null && (
@@ -295,14 +294,6 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
         )}
         <LastSteps shown={shown} />
       </div>
-      {chosen !== null && (
-        <SendDialog
-          path={route.value.subject ?? ''}
-          event={chosen}
-          guard={shown.accepts.find(({ event }) => event === chosen)?.guard}
-          onClose={() => setChosen(null)}
-        />
-      )}
     </aside>
   );
 }
@@ -392,73 +383,4 @@ function leaf(value: Json): ComponentChild {
   if (value === null || typeof value === 'object')
     return <span class="soft">{JSON.stringify(value)}</span>;
   return <span class="number">{String(value)}</span>;
-}
-
-interface SendDialogProps {
-  readonly path: string;
-  readonly event: string;
-  /** The guard that rejects this event if it has no payload. */
-  readonly guard: string | undefined;
-  readonly onClose: () => void;
-}
-
-/** Parses the payload, or returns an error message. */
-function dataOf(text: string): { readonly [key: string]: Json } | string {
-  try {
-    const value = typedJson(text === '' ? '{}' : text) as Json;
-    if (value !== null && typeof value === 'object' && !Array.isArray(value))
-      return value as { readonly [key: string]: Json };
-    return 'The payload must be a JSON object.';
-  } catch (error) {
-    return error instanceof Error ? error.message : String(error);
-  }
-}
-
-/** The dialog in which the user edits an event's payload and confirms sending it. */
-function SendDialog({ path, event, guard, onClose }: SendDialogProps) {
-  const [text, setText] = useState('{}');
-  const fields = dataOf(text.trim());
-  const isWrong = typeof fields === 'string';
-  return (
-    <Dialog name={`Send ${event}`} onClose={onClose}>
-      <p>
-        The event is sent to <code>{path}</code>. It is handled like any other event and recorded in
-        the audit log.
-      </p>
-      {guard !== undefined && (
-        <p class="warned">
-          <Icon name="warning" /> <code>{guard}</code> is false if the event has no payload.
-        </p>
-      )}
-      <form
-        method="dialog"
-        onSubmit={() => {
-          if (!isWrong) send(path, { ...fields, type: event });
-        }}
-      >
-        <label for="payload">Payload (JSON object)</label>
-        <textarea
-          id="payload"
-          rows={6}
-          spellcheck={false}
-          value={text}
-          aria-invalid={isWrong}
-          aria-describedby="payload-fault"
-          onInput={({ currentTarget }) => setText(currentTarget.value)}
-        />
-        <p id="payload-fault" class="fault" role="status">
-          {isWrong ? fields : ''}
-        </p>
-        <div class="choices">
-          <button type="button" onClick={onClose}>
-            Cancel
-          </button>
-          <button type="submit" class="primary" disabled={isWrong}>
-            <Icon name="send" />
-            Send {event}
-          </button>
-        </div>
-      </form>
-    </Dialog>
-  );
 }

@@ -4,7 +4,10 @@ import {
   go,
   hasMesh,
   togglePause,
-  isPaused,
+  isOver,
+  paused,
+  pastSeq,
+  shownAtMs,
   isHelpOpen,
   isLive,
   linkTo,
@@ -16,19 +19,22 @@ import {
   ui,
   homePage,
 } from '../store.ts';
+import { timeOfDay } from '../names.ts';
 import { ACTOR_PAGES, type PageName } from '../route.ts';
 import { Icon, IconButton, Mark } from './icon.tsx';
 import { switchTheme } from './theme.ts';
 
-/** The connection indicator: live, paused, recording or connecting. */
+function pulseOf(): [kind: string, text: string] {
+  if (!isLive.value) return ['lost', isOver.value ? 'ended' : 'connecting…'];
+  if (recording.value) return ['recorded', 'recording'];
+  if (!paused.value) return ['live', frozen.value ? 'this tab is live' : 'live'];
+  if (!paused.value.machines) return ['recorded', 'pausing…'];
+  return ['held', `${pastSeq.value === null ? 'paused' : 'past'} · ${timeOfDay(shownAtMs.value)}`];
+}
+
+/** Says which moment the page shows. */
 function Pulse() {
-  const [kind, text] = !isLive.value
-    ? ['lost', 'connecting…']
-    : recording.value
-      ? ['recorded', 'recording']
-      : isPaused.value
-        ? ['held', 'paused']
-        : ['live', 'live'];
+  const [kind, text] = pulseOf();
   return (
     <span class={`pulse ${kind}`} role="status">
       <i aria-hidden="true" />
@@ -42,16 +48,17 @@ const newRowCount = (): number =>
   (liveLog.value.at(-1)?.seq ?? 0) - (frozen.value?.log.at(-1)?.seq ?? 0);
 
 function PauseButton() {
-  const count = isPaused.value ? newRowCount() : 0;
+  const isPaused = frozen.value !== null;
+  const count = isPaused ? newRowCount() : 0;
   return (
     <button
       type="button"
-      aria-pressed={isPaused.value}
+      aria-pressed={isPaused}
       onClick={togglePause}
       title="Pause or resume the view (space)"
     >
-      <Icon name={isPaused.value ? 'play' : 'pause'} />
-      {isPaused.value ? `Resume${count > 0 ? ` · ${count} new` : ''}` : 'Pause'}
+      <Icon name={isPaused ? 'play' : 'pause'} />
+      {isPaused ? `Resume${count > 0 ? ` · ${count} new` : ''}` : 'Pause'}
     </button>
   );
 }
@@ -100,10 +107,10 @@ export function Header() {
         <Mark />
         <h1>{title.value}</h1>
       </a>
-      <Pulse />
       <Navigation />
 
       <div class="tools">
+        <Pulse />
         {ui.value.account?.() ?? (
           <span
             class="mode"
@@ -121,7 +128,7 @@ export function Header() {
           </button>
         )}
         {ui.value.tools?.()}
-        {!recording.value && isOfActors && <PauseButton />}
+        {!recording.value && (isOfActors || frozen.value) && <PauseButton />}
         <IconButton
           icon="keys"
           class="square keys-button"

@@ -3,7 +3,6 @@ import {
   children,
   chosenMachine,
   closed,
-  details,
   go,
   togglePause,
   isHelpOpen,
@@ -14,6 +13,8 @@ import {
   rows,
   pages,
   select,
+  shownStep,
+  steps,
   toggle,
   zoom,
 } from '../store.ts';
@@ -27,9 +28,9 @@ const isTyping = (target: EventTarget | null): boolean =>
 const isInField = (target: EventTarget | null): boolean =>
   target instanceof HTMLTextAreaElement || target instanceof HTMLSelectElement;
 
-/** Buttons and links keep their native keyboard behaviour. */
+/** Space presses a button that has the focus. */
 const isOnButton = (target: EventTarget | null): boolean =>
-  target instanceof Element && target.closest('button, a, summary, [role=button]') !== null;
+  target instanceof Element && target.closest('button, summary, [role=button]') !== null;
 
 const WALKS: Partial<Record<PageName, (event: KeyboardEvent) => boolean>> = {
   actors: walk,
@@ -118,25 +119,23 @@ function walk({ key, target }: KeyboardEvent): boolean {
 
 /** Steps backward or forward in time. The newest step is the live view. */
 function goBy(by: -1 | 1): boolean {
-  const steps = details.value?.steps ?? [];
-  const { at } = route.value;
-  if (recording.value) {
-    const next =
-      by < 0
-        ? steps.findLast(({ seq }) => seq < (at ?? Infinity))
-        : steps.find(({ seq }) => at !== null && seq > at);
-    go({ at: next?.seq ?? (by < 0 ? at : null) });
-    return true;
-  }
-  const found = steps.findIndex(({ seq }) => seq === at);
-  goToStep((found < 0 ? steps.length - 1 : found) + by);
+  // A recording goes on after the actor's last step.
+  const at = recording.value
+    ? (route.value.at ?? Infinity)
+    : (shownStep.value?.seq ?? route.value.at ?? 0);
+  const index =
+    by < 0
+      ? steps.value.findLastIndex(({ seq }) => seq < at)
+      : steps.value.findIndex(({ seq }) => seq > at);
+  if (index < 0) go({ at: by < 0 ? route.value.at : null });
+  else if (recording.value) go({ at: steps.value[index]?.seq ?? null });
+  else goToStep(index);
   return true;
 }
 
 export function goToStep(index: number): void {
-  const steps = details.value?.steps ?? [];
-  const isNow = index >= steps.length - 1;
-  go({ at: isNow ? null : (steps[Math.max(0, index)]?.seq ?? null) });
+  const isNow = index >= steps.value.length - 1;
+  go({ at: isNow ? null : (steps.value[Math.max(0, index)]?.seq ?? null) });
 }
 
 function move(by: number): boolean {
@@ -190,18 +189,19 @@ const WORDS: readonly (readonly [string, string])[] = [
 export const KeyHelp = () => (
   <Dialog name="Keyboard shortcuts" onClose={() => (isHelpOpen.value = false)}>
     <dl class="keys">
-      {[...KEYS, ...pages.value.map(({ shortcut, name }) => [[shortcut], name] as const)].map(
-        ([keys, what]) => (
-          <div key={what}>
-            <dt>
-              {keys.map((key) => (
-                <kbd key={key}>{key}</kbd>
-              ))}
-            </dt>
-            <dd>{what}</dd>
-          </div>
-        ),
-      )}
+      {[
+        ...KEYS,
+        ...pages.value.map(({ shortcut, title }) => [[shortcut], `open ${title}`] as const),
+      ].map(([keys, what]) => (
+        <div key={what}>
+          <dt>
+            {keys.map((key) => (
+              <kbd key={key}>{key}</kbd>
+            ))}
+          </dt>
+          <dd>{what}</dd>
+        </div>
+      ))}
     </dl>
     <h3>Filter syntax</h3>
     <dl class="keys">

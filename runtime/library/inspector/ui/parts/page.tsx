@@ -1,11 +1,25 @@
 import { useEffect, useState } from 'preact/hooks';
-import { lastSeenMs, isHelpOpen, isLive, toast, route, title, ui, currentPage } from '../store.ts';
+import {
+  endedTree,
+  isOver,
+  sending,
+  lastSeenMs,
+  isHelpOpen,
+  isLive,
+  toast,
+  route,
+  title,
+  ui,
+  currentPage,
+} from '../store.ts';
 import { reconnectAdvice } from '../live.ts';
 import { timeOfDay } from '../names.ts';
 import { login } from '../session.ts';
 import { Header } from './header.tsx';
 import { Icon, IconButton } from './icon.tsx';
 import { KeyHelp, useKeys } from './keys.tsx';
+import { Hint } from './panel.tsx';
+import { SendDialog } from './send-dialog.tsx';
 
 function Toast() {
   const current = toast.value;
@@ -14,7 +28,9 @@ function Toast() {
       {current && (
         <div class={current.isBad ? 'notice bad' : 'notice'}>
           <Icon name={current.isBad ? 'warning' : 'check'} />
-          <span>{current.text}</span>
+          <span>
+            <Hint text={current.text} />
+          </span>
           <IconButton
             icon="cross"
             class="bare"
@@ -43,10 +59,38 @@ function ConnectionLost() {
       <span>
         {route.value.server ?? title.value} is not responding. Showing data from{' '}
         {timeOfDay(lastSeenMs.value)}. Retrying every second.
-        {!login.value && route.value.server === undefined && ` ${reconnectAdvice()}`}
+        {!login.value && route.value.server === undefined && (
+          <Hint text={` ${reconnectAdvice()}`} />
+        )}
       </span>
     </p>
   ) : null;
+}
+
+function TreeEnded() {
+  const [dismissed, dismiss] = useState<number>();
+  const exit = endedTree.value;
+  if (!exit || (exit.atMs === dismissed && !isOver.value)) return null;
+  const { path, atMs, detail } = exit;
+  return (
+    <p class={detail ? 'offer bad' : 'offer'} role="alert">
+      <Icon name={detail ? 'warning' : 'minus'} />
+      <span>
+        <b>
+          The tree {path} ended at {timeOfDay(atMs)}.
+        </b>{' '}
+        <Hint text={detail ?? 'It was stopped.'} />
+        {isOver.value && !login.value && (
+          <small>
+            <Hint text={reconnectAdvice()} />
+          </small>
+        )}
+      </span>
+      {!isOver.value && (
+        <IconButton icon="cross" class="bare" name="Dismiss" onClick={() => dismiss(atMs)} />
+      )}
+    </p>
+  );
 }
 
 /** The root component. */
@@ -57,12 +101,14 @@ export function Page() {
   return (
     <>
       <Header />
-      {!isLive.value && <ConnectionLost />}
+      <TreeEnded />
+      {!isLive.value && !isOver.value && <ConnectionLost />}
       {ui.value.banners?.()}
-      <main class={`${className} ${isLive.value ? '' : 'stale'}`}>
+      <main class={`${className} ${isLive.value || isOver.value ? '' : 'stale'}`}>
         {currentPage.value?.content()}
       </main>
       <Toast />
+      {sending.value && <SendDialog {...sending.value} />}
       {isHelpOpen.value && <KeyHelp />}
     </>
   );

@@ -21,8 +21,8 @@ export const Empty = ({ title, children, command }: EmptyProps) => (
 export const Hint = ({ text }: { readonly text: string }) => (
   <>
     {text
-      .split('`')
-      .map((part, index) => (index % 2 === 0 ? part : <code key={part}>{part}</code>))}
+      .split(/`([^`]+)`/)
+      .map((part, index) => (index % 2 === 0 ? part : <code key={index}>{part}</code>))}
   </>
 );
 

@@ -5,11 +5,18 @@ import { effect, signal } from '@preact/signals';
 export const isMaximised = signal(false);
 effect(() => void document.body.classList.toggle('maximised', isMaximised.value));
 
-/** In CSS pixels. `sign` is 1 if the pane grows as its divider moves right or down. */
+/** A pane starts with `share` of the window. `sign` is 1 if the pane grows as its divider moves right or down. */
 const PANES = {
-  side: { label: 'Width of the sidebar', axis: 'x', sign: 1, initial: 300, least: 220 },
-  tree: { label: 'Height of the actor tree', axis: 'y', sign: 1, initial: 300, least: 90 },
-  log: { label: 'Height of the event log', axis: 'y', sign: -1, initial: 160, least: 46 },
+  side: { label: 'Width of the sidebar', axis: 'x', sign: 1, share: 0.24, least: 220 },
+  tree: { label: 'Height of the actor tree', axis: 'y', sign: 1, share: 0.36, least: 90 },
+  log: { label: 'Height of the event log', axis: 'y', sign: -1, share: 0.21, least: 46 },
+  sequence: {
+    label: 'Height of the diagram',
+    axis: 'y',
+    sign: -1,
+    share: 0.45,
+    least: 46,
+  },
 } as const;
 type Pane = keyof typeof PANES;
 
@@ -23,8 +30,9 @@ const KEY_STEPS: Readonly<Record<string, number>> = {
 const REST_MIN = 240;
 
 const sizes = signal<Partial<Record<Pane, number>>>({});
-const mostOf = (pane: Pane): number =>
-  (PANES[pane].axis === 'x' ? innerWidth : innerHeight) - REST_MIN;
+const roomOf = (pane: Pane): number => (PANES[pane].axis === 'x' ? innerWidth : innerHeight);
+const mostOf = (pane: Pane): number => roomOf(pane) - REST_MIN;
+const initialOf = (pane: Pane): number => PANES[pane].share * roomOf(pane);
 
 function apply(pane: Pane, wanted: number): void {
   const size = Math.round(Math.max(PANES[pane].least, Math.min(wanted, mostOf(pane))));
@@ -32,13 +40,17 @@ function apply(pane: Pane, wanted: number): void {
   document.body.style.setProperty(`--${pane}`, `${size}px`);
 }
 
-for (const pane of Object.keys(PANES) as Pane[])
-  apply(pane, Number(localStorage.getItem(`mesh-pane-${pane}`)) || PANES[pane].initial);
+function fit(): void {
+  for (const pane of Object.keys(PANES) as Pane[])
+    apply(pane, Number(localStorage.getItem(`mesh-pane-${pane}`)) || initialOf(pane));
+}
+fit();
+addEventListener('resize', fit);
 
 /** Resizes a pane by dragging or with the arrow keys. A double click resets it. */
 export function Divider({ pane }: { readonly pane: Pane }) {
-  const { label, axis, sign, initial, least } = PANES[pane];
-  const size = sizes.value[pane] ?? initial;
+  const { label, axis, sign, least } = PANES[pane];
+  const size = sizes.value[pane] ?? least;
   const resize = (wanted: number): void => {
     apply(pane, wanted);
     localStorage.setItem(`mesh-pane-${pane}`, String(sizes.peek()[pane]));
@@ -53,7 +65,7 @@ export function Divider({ pane }: { readonly pane: Pane }) {
       aria-valuenow={size}
       aria-valuemin={least}
       aria-valuemax={mostOf(pane)}
-      onDblClick={() => resize(initial)}
+      onDblClick={() => resize(initialOf(pane))}
       onPointerDown={({ currentTarget, pointerId }) => currentTarget.setPointerCapture(pointerId)}
       onPointerMove={(event) => {
         if (!event.currentTarget.hasPointerCapture(event.pointerId)) return;

@@ -1,4 +1,14 @@
-import { go, isPaused, log, recording, route, step } from '../store.ts';
+import {
+  details,
+  go,
+  isPaused,
+  isPauseWanted,
+  log,
+  recording,
+  route,
+  step,
+  steps,
+} from '../store.ts';
 import { clock, counted, eventName } from '../names.ts';
 import type { Step } from '../wire.types.ts';
 import { Icon, IconButton } from './icon.tsx';
@@ -9,14 +19,17 @@ export const PastBanner = ({ at }: { readonly at: Step }) => (
   <p class="then">
     <b>Not live.</b> Showing the state at {clock(at.atMs)}, after {at.name ?? eventName(at.event)}.{' '}
     <button type="button" class="link" onClick={() => go({ at: null })}>
-      {recording.value ? 'Go to the end' : 'Back to live'}
+      {recording.value
+        ? 'Go to the end'
+        : isPauseWanted.value
+          ? 'Back to the pause'
+          : 'Back to live'}
     </button>
   </p>
 );
 
 /** The time-travel slider for an actor or a whole recording. It only changes what is displayed. */
-export const Scrubber = ({ steps }: { readonly steps: readonly Step[] }) =>
-  recording.value ? <RecordingScrubber /> : <ActorScrubber steps={steps} />;
+export const Scrubber = () => (recording.value ? <RecordingScrubber /> : <ActorScrubber />);
 
 interface SliderProps {
   readonly index: number;
@@ -45,7 +58,6 @@ export function Slider(props: SliderProps) {
       </button>
       <IconButton
         icon="forward"
-
         disabled={isNow}
         onClick={() => onSeek(index + 1)}
         name="Forward"
@@ -74,23 +86,23 @@ export function Slider(props: SliderProps) {
   );
 }
 
-function ActorScrubber({ steps }: { readonly steps: readonly Step[] }) {
+function ActorScrubber() {
   const at = step.value;
-  const index = at ? steps.indexOf(at) : steps.length - 1;
-  const isLost = at === undefined && route.value.at !== null;
-  const description = at
-    ? `step ${index + 1} of ${steps.length}`
-    : `${counted(steps.length, 'step')} recorded`;
+  const count = steps.value.length;
+  const index = at ? steps.value.indexOf(at) : count - 1;
+  const recorded = details.value?.steps.length ?? 0;
   return (
     <Slider
       index={index}
-      count={steps.length}
+      count={count}
       description={at ? `after ${at.event}` : 'now'}
       onSeek={goToStep}
       isNow={at === undefined}
-      endName={isPaused.value ? 'paused' : 'now'}
+      endName={isPauseWanted.value ? 'paused' : 'now'}
     >
-      {isLost ? `step ${route.value.at} is no longer available` : description}
+      {at
+        ? `step ${index + 1 - (count - recorded)} of ${recorded}`
+        : `${counted(recorded, 'step')} recorded`}
     </Slider>
   );
 }

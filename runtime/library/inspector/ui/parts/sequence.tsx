@@ -1,16 +1,20 @@
 import { useEffect, useRef } from 'preact/hooks';
-import { actors, isPaused, pin, route } from '../store.ts';
-import { clock, lineText, nameOf, shortPath } from '../names.ts';
+import { actors, pin, route } from '../store.ts';
+import { clock, lineText, nameOf, shortPath, shortState } from '../names.ts';
 import { OTHERS, sequenceOf, type Message } from '../sequence-rows.ts';
 import type { LogRow } from '../wire.types.ts';
 import { Empty } from './panel.tsx';
 import { IconButton } from './icon.tsx';
 
-const LANE_WIDTH = 250;
-const ROW_HEIGHT = 30;
-const LEFT = 96;
+const LANE_WIDTH = 220;
+const ROW_HEIGHT = 26;
+/** The position of the first lane, after the times. */
+const LEFT = 170;
+/** The width of a character of a label, and the most characters that fit between two lanes. */
+const CHARACTER = 6.7;
+const LABEL_MAX = Math.floor((LANE_WIDTH - 40) / CHARACTER);
 
-const xOf = (lane: number): number => LEFT + lane * LANE_WIDTH + LANE_WIDTH / 2;
+const xOf = (lane: number): number => LEFT + lane * LANE_WIDTH;
 
 /**
  * A sequence diagram with a lane for each pinned actor (or the selected one) and one lane for all
@@ -23,7 +27,7 @@ export function Sequence({ rows }: { readonly rows: readonly LogRow[] }) {
   const { lanes, messages } = sequenceOf(rows, paths);
   useEffect(() => {
     const { current } = box;
-    if (current && !isPaused.value) current.scrollTop = current.scrollHeight;
+    if (current) current.scrollTop = current.scrollHeight;
   }, [messages.at(-1)?.row.seq]);
   if (paths.length === 0)
     return (
@@ -32,7 +36,12 @@ export function Sequence({ rows }: { readonly rows: readonly LogRow[] }) {
         the messages between them.
       </Empty>
     );
-  const [width, height] = [LEFT + lanes.length * LANE_WIDTH, messages.length * ROW_HEIGHT + 24];
+  // The label of a message to itself is on the right of its lane.
+  const ends = messages.map(({ row, from, to }) =>
+    from === to ? xOf(to) + 44 + labelOf(row, 1).join('').length * CHARACTER : 0,
+  );
+  const width = Math.max(xOf(lanes.length - 1) + LANE_WIDTH / 2, ...ends);
+  const height = messages.length * ROW_HEIGHT + 16;
   return (
     <div class="lanes" ref={box} tabIndex={0} role="region" aria-label="Sequence diagram">
       <div class="heads" style={{ width: `${width}px` }}>
@@ -96,13 +105,26 @@ function Head({ lane, left, isPinned }: HeadProps) {
   );
 }
 
+/** Returns the event and the resulting state, shortened to fit across this many lanes. */
+function labelOf(row: LogRow, lanes: number): [event: string, state: string] {
+  const event = lineText(row) + (row.refusedBy === undefined ? '' : ` ✗ ${row.refusedBy}`);
+  const whole = row.state ? `${event} → ${shortState(row.state.replaceAll(',', ', '))}` : event;
+  const most = lanes * LABEL_MAX;
+  const text = whole.length > most ? `${whole.slice(0, most - 1)}…` : whole;
+  return [text.slice(0, event.length), text.slice(event.length)];
+}
+
 function Arrow({ message, y }: { readonly message: Message; readonly y: number }) {
   const { row, from, to } = message;
   const [start, end] = [xOf(from), xOf(to)];
+  const [event, state] = labelOf(row, Math.abs(to - from) || 1);
   const time = (
-    <text class="time" x={8} y={y + 4}>
-      {clock(row.atMs)}
-    </text>
+    <>
+      <title>{[lineText(row), row.detail, row.state].filter(Boolean).join('\n')}</title>
+      <text class="time" x={8} y={y + 4}>
+        {clock(row.atMs)}
+      </text>
+    </>
   );
   if (row.kind !== 'event')
     return (
@@ -110,7 +132,7 @@ function Arrow({ message, y }: { readonly message: Message; readonly y: number }
         {time}
         <rect x={end - 5} y={y - 5} width={10} height={10} rx={2} />
         <text x={end + 12} y={y + 4}>
-          {lineText(row)}
+          {event}
         </text>
       </g>
     );
@@ -128,9 +150,8 @@ function Arrow({ message, y }: { readonly message: Message; readonly y: number }
         y={isSelf ? y + 3 : y - 5}
         text-anchor={isSelf ? 'start' : 'middle'}
       >
-        {lineText(row)}
-        {row.refusedBy === undefined ? '' : ` ✗ ${row.refusedBy}`}
-        {row.state !== undefined && row.state !== '' && <tspan class="soft"> → {row.state}</tspan>}
+        {event}
+        <tspan class="soft">{state}</tspan>
       </text>
     </g>
   );

@@ -4,7 +4,8 @@ import { ago, counted, day, duration, nameOf, shortState, timeOfDay } from '../n
 import { actors, linkTo, recording, shownAtMs } from '../store.ts';
 import { childrenOf } from '../tree-rows.ts';
 import type { ActorDetails, ActorRow, ChildExit, SupervisorDetails } from '../wire.types.ts';
-import { Table } from './panel.tsx';
+import { errorOf } from './crash.tsx';
+import { Hint, Table } from './panel.tsx';
 import type { Severity } from './severity.ts';
 import { Sign, Badge, shownStatus } from './status.tsx';
 
@@ -120,7 +121,9 @@ const Exits = ({
               <th scope="row">
                 <a href={linkTo('actors', exit.path)}>{exit.path.slice(path.length + 1)}</a>
               </th>
-              <td class="why">{exit.reason}</td>
+              <td class="why">
+                <Hint text={errorOf({ message: exit.reason })} />
+              </td>
               <td>
                 <Badge {...OUTCOMES[exit.outcome]} />
               </td>

@@ -16,6 +16,7 @@ import {
   shownActors,
   showsInternals,
   toggle,
+  treeActors,
 } from '../store.ts';
 import { counted, nameOf, shortState } from '../names.ts';
 import { isEndedGroup, type TreeRow } from '../tree-rows.ts';
@@ -94,23 +95,26 @@ export function Internals() {
   );
 }
 
-function Bar({ count }: { readonly count: number }) {
-  const all = shownActors.value.size;
+function tally(): string {
+  if (!filterTest.value) return counted(shownActors.value.size, 'actor');
+  const all = [...treeActors.value.values()].filter(({ path }) => !isEndedGroup(path));
+  return `${all.filter(filterTest.value).length} of ${all.length}`;
+}
+
+function Bar() {
   return (
     <div class="bar">
       <h2>Actors</h2>
-      <span class="soft tally">
-        {filterTest.value ? `${count} of ${all}` : counted(all, 'actor')}
-      </span>
+      <span class="soft tally">{tally()}</span>
       <label class="search">
         <Icon name="search" />
         <input
           id="filter"
           type="search"
           value={route.value.filter}
-          placeholder="state:failing restarts>0"
+          placeholder="Filter"
           aria-label="Filter actors"
-          title="Filter by text, state:, kind:, status:, machine:, restarts> or events>. Prefix a term with - to exclude it."
+          title="Filter by text, or by terms such as state:failing, kind:, status:, machine:, restarts>0 or events>. Prefix a term with - to exclude it."
           onInput={({ currentTarget }) => go({ filter: currentTarget.value })}
         />
         <kbd>/</kbd>
@@ -146,7 +150,7 @@ export function Tree() {
 
   return (
     <section class={`panel tree ${isPaused.value ? 'still' : ''}`} aria-label="Supervision tree">
-      <Bar count={allRows.length} />
+      <Bar />
       <div class="row head" aria-hidden="true">
         <span class="name">actor</span>
         <span class="state">state</span>

@@ -1,5 +1,14 @@
 import { useEffect, useState } from 'preact/hooks';
-import { charts, chosenMachine, coverages, go, linkTo, machineRows } from '../../store.ts';
+import {
+  charts,
+  chosenMachine,
+  coverages,
+  go,
+  hasCluster,
+  isPaused,
+  linkTo,
+  machineRows,
+} from '../../store.ts';
 import { counted } from '../../names.ts';
 import { loadChart, loadCoverage } from '../../api.ts';
 import type { MachineRow } from '../../wire.types.ts';
@@ -68,7 +77,7 @@ function CoverageWords({ machine }: { readonly machine: string }) {
   if (!found.available)
     return (
       <p class="then">
-        <b>No coverage yet.</b> {found.why} <Hint text={found.hint} />
+        <b>No coverage yet.</b> <Hint text={`${found.why} ${found.hint}`} />
       </p>
     );
   const missed = found.total - found.covered;
@@ -176,6 +185,9 @@ export function MachineList() {
         aside={<span class="soft tally">{counted(rows.length, 'definition')}</span>}
       >
         <List rows={rows} chosen={chosen.key} />
+        {isPaused.value && hasCluster.value && (
+          <p class="foot">A pause counts only the keyed actors that were awake in this process.</p>
+        )}
       </Panel>
       <Chosen row={chosen} painting={painting} onPaint={setPainting} />
     </>
