@@ -12,7 +12,8 @@ import { START_HOOK, type StartHook } from '../../../supervisor/start-hook.ts';
 import { chartError } from './errors.ts';
 import type * as Bundler from './loading/bundler.ts';
 import { defineConstants } from './loading/constants.ts';
-import { isMachine, placeholdersOf, recordMachines } from './loading/created-machines.ts';
+import { isMachine, majorOf, placeholdersOf, recordMachines } from './loading/created-machines.ts';
+import { importsThatName, replaced, replacedImports } from './loading/placeholders.ts';
 
 /** The time that a module's top-level code may take. */
 const LOAD_TIMEOUT_MS = 30_000;
@@ -31,6 +32,8 @@ interface LoadedModule {
   readonly created: ReadonlyMap<string, AnyStateMachine>;
   /** The specs of the trees that it tried to start. */
   readonly specs: readonly unknown[];
+  /** The version of XState that made its machines. */
+  readonly major: string | undefined;
 }
 
 /** Marks the module's own code, including its later callbacks. The caller can still start trees. */
@@ -45,30 +48,37 @@ const modules = new Map<string, Promise<LoadedModule>>();
 
 /**
  * Imports `path`, relative to the working directory. Its top-level code runs, but a tree's start never
- * begins or settles. `onFile` gets the URL of each imported module. Throws MESH_ERR_CHART_MODULE.
+ * begins or settles. Throws MESH_ERR_CHART_MODULE.
  */
 export async function loadModule(
   name: string,
   path: string,
-  onFile?: (url: string) => void,
+  options: Bundler.LoadOptions = {},
   isCompiled = false,
 ) {
   const { href } = pathToFileURL(resolve(path));
-  const key = `${href} ${isCompiled}`;
-  const loaded = modules.get(key) ?? load(href, isCompiled, onFile);
+  const key = `${href} ${isCompiled} ${options.isForChart}`;
+  const loaded = modules.get(key) ?? load(href, isCompiled, options);
   modules.set(key, loaded);
   return loaded.catch((cause: unknown) => {
     modules.delete(key);
     if (existsSync(path) && !SUPPORTED.test(path)) throw unsupportedError(path);
+    if (Object(cause).code === 'MESH_ERR_CHART_MODULE') throw cause;
 
     const failed = bundler?.failedImport(cause);
     const place = failed === undefined ? '' : ` at the import of ${failed}`;
-    throw chartError('MESH_ERR_CHART_MODULE', `Loading ${name} failed${place}.`, {
+    throw chartError('MESH_ERR_CHART_MODULE', `Loading ${name} failed${place}.${suspects()}`, {
       cause,
       hint: "Check the path, install the project's dependencies, and fix the error. If the machine does not need the code that fails, move the machine to its own file.",
     });
   });
 }
+
+/** A placeholder that code has used may be the cause of a failure. */
+const suspects = (): string =>
+  replacedImports(true)
+    .map((line) => `\nReplaced the import of ${line}`)
+    .join('');
 
 const unsupportedError = (path: string): Error =>
   chartError(
@@ -106,7 +116,7 @@ function withoutTypelessWarning<Result>(run: () => Result): Result {
 async function load(
   href: string,
   isCompiled: boolean,
-  onFile?: (url: string) => void,
+  options: Bundler.LoadOptions,
 ): Promise<LoadedModule> {
   const path = realpathSync(fileURLToPath(href));
   const shared = Object.assign(globalThis, { [START_HOOK]: onStart }) as Record<symbol, unknown>;
@@ -123,7 +133,7 @@ async function load(
       return found;
     },
     load(url, context, next) {
-      onFile?.(url);
+      options.onFile?.(url);
       const found = withoutTypelessWarning(() => next(url, context));
       if (!isNative || !/^(module|commonjs)/.test(found.format ?? '') || !found.source)
         return found;
@@ -149,7 +159,8 @@ async function load(
   const recording = recordMachines(path);
   // Node goes first, so that a file which it can load runs exactly as it does in production.
   const retry = async (cause: unknown): Promise<object> => {
-    if (specs.length > 0 || !mayNeedBundler(cause) || !SUPPORTED.test(path)) throw cause;
+    const mayHelp = options.isForChart || mayNeedBundler(cause);
+    if (specs.length > 0 || !mayHelp || !SUPPORTED.test(path)) throw cause;
     return compiled();
   };
   const compiled = async (): Promise<object> => {
@@ -158,7 +169,10 @@ async function load(
     process.off('unhandledRejection', warnOfBackgroundFailure);
     process.on('unhandledRejection', warnOfBackgroundFailure);
     bundler = await import('./loading/bundler.ts');
-    return bundler.importEntry(path, onFile).catch(async (error: unknown) => {
+    return bundler.importEntry(path, options).catch(async (error: unknown) => {
+      const last = recording.last();
+      if (last && !last.states) assertRealNames(last);
+
       // For plain JavaScript, Node words a syntax error better. Its first one may blame the ending.
       const isInvalid = error instanceof SyntaxError && error.message.includes(`(${path}:`);
       if (isInvalid && path.endsWith('.mjs'))
@@ -173,7 +187,9 @@ async function load(
     loading
       .run(collect, () => (isCompiled ? compiled() : import(href).catch(retry)))
       .then(resolve, reject);
-    return { exports: initialized(await promise), created: recording.machines(), specs };
+    const exports = initialized(await promise);
+    const majors = [...Object.values(exports), recording.last()].map(majorOf);
+    return { exports, created: recording.machines(), specs, major: majors.find(Boolean) };
   } finally {
     recording.stop();
     clearTimeout(timer);
@@ -219,27 +235,58 @@ const distinct = (machines: Named[], keyOf: (machine: AnyStateMachine) => unknow
  */
 export async function machinesOfModule(
   name: string,
-  { onFile, all = false }: { onFile?: (url: string) => void; all?: boolean } = {},
+  options: Bundler.LoadOptions & { all?: boolean } = {},
+): Promise<{ machines: Map<string, AnyStateMachine>; replaced: string[] }> {
+  const machines = await findMachines(name, options).catch(async (error: Error) => {
+    const [path = ''] = name.split('#');
+    const major =
+      existsSync(path) && (await import('./loading/project.ts')).xstateMajor(resolve(path));
+    // A project of XState 4 may have XState 5 under another name.
+    const isUnsupported = major === '6' || (major === '4' && replaced.has('xstate'));
+    throw isUnsupported ? versionError(path, major, error.cause) : error;
+  });
+  const lines = replacedImports();
+  for (const machine of machines.values()) assertRealNames(machine);
+  for (const line of lines) process.stderr.write(`Replaced the import of ${line}\n`);
+
+  const names = [...(bundler?.replacedFiles ?? []), ...lines];
+  for (const [key, found] of names.length > 0 ? machines : []) {
+    const machine = options.isForChart
+      ? (await import('./loading/factories.ts')).runnable(found)
+      : found;
+    placeholdersOf.set(machine, new Set([...names, ...(placeholdersOf.get(found) ?? [])]));
+    machines.set(key, machine);
+  }
+  return { machines, replaced: lines };
+}
+
+function assertRealNames(machine: Partial<AnyStateMachine>): void {
+  const lines = importsThatName(machine).join('\n');
+  if (lines === '') return;
+  throw chartError(
+    'MESH_ERR_CHART_MODULE',
+    `The machine takes states or events from an import that cannot be loaded:\n${lines}`,
+    { hint: 'Fix the import, or move what the machine needs to a file that loads without it.' },
+  );
+}
+
+async function findMachines(
+  name: string,
+  { all = false, ...options }: Bundler.LoadOptions & { all?: boolean },
 ): Promise<Map<string, AnyStateMachine>> {
   const [path = '', wanted] = name.split('#');
-  const { exports, created, specs } = await loadModule(name, path, onFile);
+  const { exports, created, specs, major } = await loadModule(name, path, options);
   const exported = Object.entries(exports).flatMap(([key, value]): Named[] =>
     isMachine(value) ? [[key, value]] : [],
   );
   const supervised = specs.flatMap(machinesOfSpec);
   const known = new Map([...created, ...supervised, ...exported]);
-  const isXState4 = Object.values(exports).some((value) => Object(value).__xstatenode === true);
-  if (isXState4 && known.size === 0) throw xstate4Error(path);
+  if (major && known.size === 0) throw versionError(path, major);
 
   const needsFactories = known.size === 0 || (wanted !== undefined && !known.has(wanted));
-  const made = needsFactories ? await factoryMachinesOf(path, wanted, onFile) : [];
+  const made = needsFactories ? await factoryMachinesOf(path, wanted, options) : [];
   const everything = [...exported, ...supervised, ...created, ...made];
   if (everything.length === 0) throw noMachineError(path, specs.length > 0);
-  for (const [, machine] of bundler?.replacedFiles.size ? everything : [])
-    placeholdersOf.set(
-      machine,
-      bundler?.replacedFiles.union(placeholdersOf.get(machine) ?? new Set<string>()) as Set<string>,
-    );
 
   const offered = new Map(
     exported.length > 0 ? exported : distinct(supervised, (machine) => machine),
@@ -263,10 +310,10 @@ export async function machinesOfModule(
 async function factoryMachinesOf(
   path: string,
   wanted: string | undefined,
-  onFile?: (url: string) => void,
+  options: Bundler.LoadOptions,
 ): Promise<Named[]> {
   if (!/\bcreateMachine\b/.test(readFileSync(path, 'utf8'))) return [];
-  await loadModule(path, path, onFile, true);
+  await loadModule(path, path, options, true);
   const found = (bundler as typeof Bundler)
     .machinesInFunctions(realpathSync(path))
     .map(([name, machine], at, all) => {
@@ -278,10 +325,10 @@ async function factoryMachinesOf(
   const [name, cause] =
     found.find((one) => !isMachine(one[1]) && (made.length === 0 || one[0] === wanted)) ?? [];
   if (name === undefined) return made;
-  if (!(cause instanceof Error)) throw xstate4Error(path);
+  if (majorOf(cause)) throw versionError(path, majorOf(cause));
   throw chartError(
     'MESH_ERR_CHART_MODULE',
-    `The machine in ${name} of ${path} cannot be created without real arguments.`,
+    `The machine in ${name} of ${path} cannot be created without real arguments.${suspects()}`,
     {
       cause,
       hint: `Call the factory in a new file, and use that file: \`export const machine = ${name}(…);\`.`,
@@ -289,14 +336,18 @@ async function factoryMachinesOf(
   );
 }
 
-const xstate4Error = (path: string): Error =>
-  chartError('MESH_ERR_CHART_MODULE', `${path} has a machine of XState 4.`, {
-    hint: 'Upgrade the project to XState 5.',
-  });
+const versionError = (path: string, major?: string, cause?: unknown): Error =>
+  chartError(
+    'MESH_ERR_CHART_MODULE',
+    `${path} uses XState ${major}, which is not supported${major === '6' ? ' yet' : ''}.`,
+    { cause, hint: 'Use XState 5.' },
+  );
 
 function noMachineError(path: string, hasTree: boolean): Error {
   const fail = (problem: string, hint: string) =>
-    chartError('MESH_ERR_CHART_MODULE', `${path} ${problem}.`, { hint });
+    chartError('MESH_ERR_CHART_MODULE', `${path} ${problem}.${suspects()}`, { hint });
+  if (suspects())
+    return fail('has no machine, perhaps because an import failed', 'Fix the import.');
   if (hasTree)
     return fail(
       'does not export a machine before it starts its tree, and the tree has none',

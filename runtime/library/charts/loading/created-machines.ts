@@ -12,11 +12,15 @@ const listeners = new Set<(created: object) => void>();
 /** The names of the arguments, members and files for which a machine has got a placeholder so far. */
 export const placeholdersOf = new WeakMap<AnyStateMachine, ReadonlySet<string>>();
 
-/** Checks the shape, so that machines from another copy of XState are recognized too. */
-export function isMachine(value: unknown): value is AnyStateMachine {
-  const { root, config, implementations } = (value ?? {}) as Partial<AnyStateMachine>;
-  return typeof root?.states === 'object' && config !== undefined && implementations !== undefined;
+/** The version of XState that made a machine. It checks the shape, because a project may have several copies. */
+export function majorOf(value: unknown): string | undefined {
+  const { idMap, root, __xstatenode: isMarked } = Object(value);
+  if (typeof idMap !== 'object') return undefined;
+  if (isMarked !== true) return '6';
+  return typeof root?.states === 'object' ? '5' : '4';
 }
+
+export const isMachine = (value: unknown): value is AnyStateMachine => majorOf(value) === '5';
 
 function set(this: object, value: unknown): void {
   Reflect.defineProperty(this, FIELD, {
@@ -47,6 +51,8 @@ export function recordMachines(path: string) {
 
   return {
     clear: () => lines.clear(),
+    /** Its constructor may have thrown. */
+    last: (): Partial<AnyStateMachine> | undefined => [...lines.keys()].at(-1),
     stop(): void {
       listeners.delete(listener);
       if (listeners.size === 0) Reflect.deleteProperty(Object.prototype, FIELD);

@@ -8,6 +8,7 @@ import { fromPromise } from '../../../../supervisor/xstate/five.ts';
 import { isPlain, resetStandIns, standIn, standInPath } from '../../testing/behaviour/stand-in.ts';
 import { chartOf } from '../chart.ts';
 import { isMachine, placeholdersOf } from './created-machines.ts';
+import { replaced } from './placeholders.ts';
 
 interface Node {
   readonly type: string;
@@ -125,7 +126,7 @@ function create(file: Compiled, call: Path, argument: (name: string) => unknown)
   resetStandIns();
   const created = run(textOf(call.node)) as AnyStateMachine;
   if (!isMachine(created)) return created;
-  const machine = used.size > 0 ? runnable(created) : created;
+  const machine = used.size + replaced.size > 0 ? runnable(created) : created;
   // This throws if a stand-in has taken the place of a state.
   structuredClone(chartOf(machine));
   placeholdersOf.set(machine, used);
@@ -151,9 +152,13 @@ function lazily(compute: (name: string) => unknown, has = (_name: string) => tru
 }
 
 /** XState would take a stand-in for one of its built-in actions or guards, so each gets the type that its place needs. */
-function runnable({ config, implementations, constructor }: AnyStateMachine): AnyStateMachine {
+export function runnable({
+  config,
+  implementations,
+  constructor,
+}: AnyStateMachine): AnyStateMachine {
   const typed = (value: unknown, key: string, parent: string): unknown => {
-    if (key === 'context' || key === 'params' || key === 'input') return value;
+    if (/^(context|params|input|meta)$/.test(key)) return value;
     if (Array.isArray(value)) return value.map((item) => typed(item, key, parent));
     if (isPlain(value) && !('getInitialSnapshot' in value))
       return Object.fromEntries(
@@ -164,7 +169,11 @@ function runnable({ config, implementations, constructor }: AnyStateMachine): An
     if (parent === 'implementations') return {};
     if (key === 'src' || parent === 'actors') return fromPromise(() => new Promise(() => {}));
     if (parent === 'delays') return () => 1;
-    return /^(id|description|tags|initial|target)$/.test(key) ? String(value) : () => true;
+    // The placeholder of an import passes for an ordinary function. In an id, XState takes a dot for a path.
+    const isImport = !('resolve' in (value as object));
+    if (key === 'id' && isImport) return String(value).replaceAll('.', '_');
+    if (/^(id|description|tags|initial|target)$/.test(key)) return String(value);
+    return isImport ? value : () => true;
   };
 
   const machine = Reflect.construct(constructor, [
@@ -175,7 +184,7 @@ function runnable({ config, implementations, constructor }: AnyStateMachine): An
   const names = nodesOf(machine).flatMap(({ after }) => after.map(({ delay }) => String(delay)));
   return machine.provide({
     delays: Object.fromEntries(
-      names.filter((name) => name.includes('<')).map((name) => [name, () => 1]),
+      names.filter((name) => /<|^NaN$/.test(name)).map((name) => [name, () => 1]),
     ),
   });
 }

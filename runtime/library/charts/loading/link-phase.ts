@@ -48,5 +48,7 @@ export function exportAll(target: object, source: object): void {
 function reexport(target: object, name: string, get: () => unknown): void {
   if (Object.hasOwn(target, name)) return;
   Object.defineProperty(target, name, { enumerable: true, get });
+  // A placeholder lists only itself, and provides every name that no other module has.
+  if (name.startsWith('<')) Object.setPrototypeOf(target, get() as object);
   for (const next of reexporters.get(target) ?? []) reexport(next, name, get);
 }

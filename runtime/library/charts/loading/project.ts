@@ -131,6 +131,14 @@ export function resolveImport(specifier: string, importer: string): string | und
   return path && realpathSync(path);
 }
 
+/** The major version of the XState that is installed for `path`, or else of the one that its package asks for. */
+export function xstateMajor(path: string): string | undefined {
+  const manifest = 'node_modules/xstate/package.json';
+  const [installed, own] = [folderWith(path, manifest), folderWith(path, 'package.json')];
+  if (installed) return /"version": *"(\d+)/.exec(readConfig(join(installed, manifest)))?.[1];
+  return own && /"xstate": *"[~^=]?(\d+)/.exec(readConfig(join(own, 'package.json')))?.[1];
+}
+
 /** The environment that Vite's development server gives to a file. Only public variables come from `.env` files. */
 export function viteEnvironment(path: string): object {
   const root = folderWith(path, 'package.json') ?? dirname(path);

@@ -41,7 +41,7 @@ export const graph: Run = async (invocation) => {
   const format = formatOf(invocation, path);
   if (path !== undefined) assertOutputFile(path, format);
 
-  const machine = await loadMachine(invocation, args['machine'] ?? '');
+  const machine = await loadMachine(invocation, args['machine'] ?? '', true);
   const chart =
     format === 'json' ? await withRecords(machine, invocation) : detailedChartOf(machine);
   const picture = await FORMATS[format](chart);

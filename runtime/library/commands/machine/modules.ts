@@ -41,15 +41,21 @@ function exitAsNode(error: unknown): void {
 }
 
 /** Throws MESH_ERR_CHART_UNKNOWN or MESH_ERR_CHART_MODULE. */
-export async function loadMachine({ catalog }: Invocation, name: string): Promise<AnyStateMachine> {
+export async function loadMachine(
+  { catalog }: Invocation,
+  name: string,
+  isForChart = false,
+): Promise<AnyStateMachine> {
   process.off('uncaughtException', exitAsNode).on('uncaughtException', exitAsNode);
-  if (catalog) return catalog.findMachine(name);
-  if (looksLikePath(name)) return machineOfModule(name);
-  throw chartError('MESH_ERR_CHART_UNKNOWN', `Cannot find the machine ${name}: it is not a path.`);
-}
+  if (!looksLikePath(name)) {
+    if (catalog) return catalog.findMachine(name);
+    throw chartError(
+      'MESH_ERR_CHART_UNKNOWN',
+      `Cannot find the machine ${name}: it is not a path.`,
+    );
+  }
 
-export async function machineOfModule(name: string): Promise<AnyStateMachine> {
-  const machines = await machinesOfModule(name);
+  const { machines } = await machinesOfModule(name, { isForChart });
   const [first, ...others] = machines.values();
   if (first !== undefined && others.length === 0) return first;
   const names = [...machines.keys()].join(', ');

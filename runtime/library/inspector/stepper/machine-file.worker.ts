@@ -70,9 +70,15 @@ parentPort?.on('message', (message: ToWorker) => {
   isRequested = true;
   // The loader's hooks must not see the imports of `prepare`.
   loaded ??= prepared.then(() =>
-    machinesOfModule(workerData as string, { onFile: (file) => post({ file }), all: true }),
+    machinesOfModule(workerData as string, {
+      onFile: (file) => post({ file }),
+      all: true,
+      isForChart: true,
+    }),
   );
   loaded
-    .then((machines) => post({ position: replaySteps(machines, message.walk, message.aids) }))
+    .then(({ machines, replaced }) =>
+      post({ position: { ...replaySteps(machines, message.walk, message.aids), replaced } }),
+    )
     .catch((error: unknown) => post({ failure: failureOf(error), hint: Object(error).hint }));
 });

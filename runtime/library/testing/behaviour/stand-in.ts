@@ -75,6 +75,38 @@ export function standIn(path: string, fixed: Readonly<Record<string, unknown>> =
   return proxy;
 }
 
+/**
+ * A stand-in for a value that exists, but cannot be computed. Whatever is made from it stays recognizable: as
+ * a number it is NaN, and as a collection it has one item. XState takes it for an ordinary function.
+ */
+export function unknownValue(path: string, isItem = false): object {
+  const text = `<${path}>`;
+  const plain = standIn(path) as object;
+  const proxy: object = new Proxy(plain, {
+    get(_, key) {
+      if (key === Symbol.toPrimitive) return (hint: string) => (hint === 'number' ? NaN : text);
+      if (key === Symbol.iterator) return () => [proxy].values();
+      if (key === 'forEach') return (visit: (...item: unknown[]) => void) => visit(proxy, proxy);
+      if (key === 'length') return NaN;
+      if (key === 'name') return text;
+      if (key === text) return unknownValue(path, true);
+
+      const part: unknown = Reflect.get(plain, key);
+      const partPath = standInPath(part);
+      return partPath === undefined ? part : unknownValue(partPath, isItem);
+    },
+    apply: () => proxy,
+    construct: () => proxy,
+    has: () => false,
+    // An item has no items, so that a recursive walk ends.
+    ownKeys: () => (isItem ? [] : [text]),
+    getOwnPropertyDescriptor: (_, key) =>
+      key === text ? { configurable: true, enumerable: true } : undefined,
+  });
+  paths.set(proxy, path);
+  return proxy;
+}
+
 /** An event of which every field except `type` comes from a stand-in. */
 export const standInEvent = (type: string, fields = standIn('event')): { type: string } =>
   new Proxy(

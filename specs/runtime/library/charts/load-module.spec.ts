@@ -1,4 +1,5 @@
 /** @module-tag slow */
+import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -23,6 +24,19 @@ function open(files: Record<string, string>) {
   const file = new MachineFile(dir.file(Object.keys(files)[0]));
   onTestFinished(() => file.close().finally(() => dir[Symbol.dispose]()));
   return { dir, file, start: () => file.replay({ steps: [{ transition: '' }] }) };
+}
+
+/** Returns the names of each file's machines, or its error. One process loads them all, because a thread for each is slow. */
+function loadAll(dir, names: string[], isForChart: boolean): string[] {
+  const script = `
+    import { machinesOfModule } from '${ROOT}/runtime/library/charts/load-module.ts';
+    const results = [];
+    for (const name of ${JSON.stringify(names)})
+      results.push(await machinesOfModule(name, { isForChart: ${isForChart} }).then(
+        ({ machines }) => [...machines.keys()].join(), (error) => error.message));
+    console.log(JSON.stringify(results));`;
+  const args = ['--input-type=module', '-e', script];
+  return JSON.parse(String(execFileSync(process.execPath, args, { cwd: dir.path, stdio: 'pipe' })));
 }
 
 describe('machinesOfModule', () => {
@@ -151,9 +165,157 @@ export const main = createMachine({}).provide({});`,
     expect(loads()).toBe(use ? '+++' : '++');
   });
 
-  it('names the import that failed', async () => {
-    const { start } = open({ 'app.js': "import './api';", 'api.js': "import '@/absent';" });
-    await expect(start()).rejects.toThrow(/'@\/absent' in \S*api\.js/);
+  it('replaces the smallest import that fails, says why, and notices when it exists', async () => {
+    const { dir, file, start } = open({
+      'door.ts': `import { and, createMachine } from 'xstate';
+        import { SHUT, volume, isLoud, WAIT } from './lib';
+        import { PUSH } from './old.cjs';
+        import { AJAR } from 'shared';
+        import { Alert, defaults } from 'native';
+        import { late } from './late';
+        export default createMachine({
+          id: Alert.id,
+          context: { ...defaults, level: volume.level, late },
+          initial: SHUT,
+          states: {
+            [SHUT]: {
+              entry: Alert.alert,
+              after: { [WAIT * 2]: AJAR },
+              on: { [PUSH]: { guard: and([isLoud]), target: AJAR } },
+            },
+            [AJAR]: { invoke: { src: Alert.logic } },
+          },
+        });`,
+      'lib/index.ts':
+        "export * from './volume.svelte'; export * from './flow'; export * from './names';",
+      'lib/volume.svelte.ts': 'export const volume = $state({}); export const WAIT = 5;',
+      'lib/flow.js': 'export const isLoud = (level: number) => level > 1;',
+      'lib/names.ts': "export const SHUT = 'shut';",
+      'old.cjs': "require('absent')('debug'); exports.PUSH = require('./older.cjs').PUSH;",
+      'older.cjs': "require('./throws.cjs'); exports.PUSH = 'push';",
+      'throws.cjs': "throw new Error('No device');",
+      'shared/package.json': '{ "type": "module", "main": "index.js" }',
+      'shared/index.js': "import 'gone'; export const AJAR = 'ajar';",
+      'node_modules/native/package.json': '{}',
+      'node_modules/native/index.js': "throw new Error('No bridge');",
+    });
+    const { replaced, context, chart, active } = await start();
+    expect(replaced).toEqual(
+      [
+        /^'.\/volume.svelte' in \S*index.ts: ReferenceError: \$state is not defined. .* volume, WAIT.$/,
+        /^'.\/flow' in .* isLoud.$/,
+        /^'absent' in \S*old.cjs/,
+        /^'.\/throws.cjs' in \S*older.cjs: No device.$/,
+        /^'gone' in \S*index.js/,
+        /^'native' in \S*door.ts: No bridge/,
+        /^'.\/late'/,
+      ].map((line) => expect.stringMatching(line)),
+    );
+    expect([active, context.level]).toEqual([['shut'], '(any volume.level)']);
+    expect(chart.root.states[0].transitions.map(({ label }) => label)).toEqual([
+      'push [and(<isLoud>)]',
+      'after NaN',
+    ]);
+    const steps = [{ transition: '' }, { transition: 'shut|push|0' }];
+    expect(await file.replay({ steps })).toMatchObject({
+      active: ['ajar'],
+      skipped: [],
+      problems: [null, null],
+    });
+
+    writeFileSync(dir.file('late.ts'), 'export const late = 7;');
+    expect(file.version()).toBe(1);
+    expect((await start()).context.late).toBe(7);
+  });
+
+  it('refuses a machine whose states or events come from a placeholder, and only that one', () => {
+    const configs = [
+      '{ states: { [X.a]: {} } }',
+      '{ on: { [`${X}.done`.toUpperCase()]: {} } }',
+      '{ initial: X, states: { a: {} } }',
+      '{ on: { go: X.a } }',
+      '{ on: { go: { target: X.a } } }',
+      '{ on: { go: `.${X.a}` } }',
+      '{ invoke: { src: "a", onDone: [{ target: [X.a] }] } }',
+      '{ states: { ...X } }',
+      '{ states: { ...all } }',
+      '{ states: { a: { ...X.make() } } }',
+      '{ states: { a: X } }',
+      '{ after: { ...X } }',
+      '{ on: Object.fromEntries(X.map((name) => [name, {}])) }',
+      '{ on: ((on) => (X.forEach((name) => (on[name] = {})), on))({}) }',
+      '{ entry: raise({ type: X.go }) }',
+      '{ entry: "go" }, { actions: { go: raise({ type: X.go }) } }',
+      '{ on: { go: { guard: not(stateIn({ a: X.b })) } } }',
+      '{ on: { [built.go]: {} } }',
+    ];
+    const head = `import { createMachine, not, raise, stateIn } from 'xstate';
+      import { X } from './barrel.js'; import * as all from 'absent'; import { built } from 'virtual:x';
+      import { Y } from 'innocent'; Y.use();`;
+    const { dir } = open({
+      ...Object.fromEntries(
+        configs.map((config, at) => [`${at}.js`, `${head}\ncreateMachine(${config});`]),
+      ),
+      'two.js': `${head}\nexport const bad = createMachine(${configs[1]}), good = createMachine({});`,
+      'barrel.js': "export * from './inner.js';",
+      'inner.js': "export * from 'absent';",
+    });
+
+    const names = [...configs.keys().map((at) => `${at}.js`), 'two.js#good'];
+    const blamed = loadAll(dir, names, true).map((text) =>
+      text.replace(/^The machine takes .*\n('.*?') in .*$/, '$1'),
+    );
+    expect(blamed).toEqual([...configs.slice(1).map(() => "'absent'"), "'virtual:x'", 'good']);
+  });
+
+  it("keeps the errors of the machine's own file, and a fallback for an import", () => {
+    const { dir } = open({
+      'typo.js': `${XSTATE}import 'absent'; createMachine({ context: { limit: LIMTI } });`,
+      'fallback.ts': `${XSTATE}enum Id { Own = 'own' }
+        const { id } = await import('absent').catch(() => ({ id: Id.Own }));
+        createMachine({ id, states: { [id]: {} }, initial: id });`,
+    });
+    expect(loadAll(dir, ['typo.js', 'fallback.ts'], true)).toEqual([
+      'Loading typo.js failed.',
+      'own',
+    ]);
+  });
+
+  it('replaces only files that need a browser for a test or a check', () => {
+    const { dir } = open({
+      'absent.js': "import './api';",
+      'api.js': "import '@/absent';",
+      'runes.js': `${XSTATE}import './volume.js'; createMachine({});`,
+      'volume.js': '$state(1);',
+      'door.js': `${XSTATE}import './app'; export const door = createMachine({}); document.title = '';`,
+      'app.js': "import 'router';",
+      'node_modules/router/index.js': 'document.defaultView;',
+      'node_modules/router/package.json': '{}',
+    });
+    expect(loadAll(dir, ['absent.js', 'runes.js', 'door.js'], false)).toEqual([
+      "Loading absent.js failed at the import of '@/absent' in api.js.",
+      "Loading runes.js failed at the import of './volume.js' in runes.js.",
+      'door',
+    ]);
+  });
+
+  it('uses its own XState in a project without packages, unless that asks for another version', () => {
+    using dir = scratch();
+    for (const major of [4, 5, 6]) {
+      mkdirSync(dir.file(`${major}`));
+      writeFileSync(dir.file(`${major}/package.json`), `{"dependencies":{"xstate":"^${major}.0"}}`);
+      writeFileSync(dir.file(`${major}/a.mjs`), `${XSTATE}export const door = createMachine({});`);
+    }
+    // An early alpha has every field of a machine of XState 5, except `__xstatenode`.
+    const alpha = '{ config: {}, implementations: {}, idMap: new Map(), root: { states: {} } }';
+    writeFileSync(dir.file('alpha.mjs'), `export default ${alpha};`);
+
+    expect(loadAll(dir, ['5/a.mjs', '4/a.mjs', '6/a.mjs', 'alpha.mjs'], true)).toEqual([
+      'door',
+      '4/a.mjs uses XState 4, which is not supported.',
+      '6/a.mjs uses XState 6, which is not supported yet.',
+      'alpha.mjs uses XState 6, which is not supported yet.',
+    ]);
   });
 
   it('opens the machines of functions and classes, without calling them', async () => {
