@@ -11,18 +11,20 @@ import { scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
 
 const ACTORS = new URL('../../runtime/actors.ts', import.meta.url);
-const light = (redMs: number, more = '') => `
+const light = (redMs: number, more = '', above = '') => `
+${above && "import 'absent';"}
 import { writeFileSync } from 'node:fs';
 import { createMachine } from '${import.meta.resolve('xstate')}';
 export const light = createMachine({ id: 'light', initial: 'red', states: {
   red: { entry: () => writeFileSync(new URL('started', import.meta.url), ''), after: { ${redMs}: 'green' } },
-  green: { on: { slow: { guard: ({ event }) => event.cars < 3, target: 'yellow' } } },
+  green: { on: { slow: [${above}{ guard: ({ event }) => event.cars < 3, target: 'yellow' }] } },
   yellow: { after: { 1000: 'red' }, ${more} },
 } });`;
-// The machine comes first. Otherwise the loader compiles the library's sources before it finds a syntax error.
-const script = (call: string) => `
+// After a failed import, the loader would compile all of the library's sources.
+const BUILT = new URL('../../dist/runtime/actors.js', import.meta.url);
+const script = (call: string, library = ACTORS) => `
 import { light } from './light.mjs';
-import { inspectMachine, startTree } from '${ACTORS}';
+import { inspectMachine, startTree } from '${library}';
 ${call}`;
 
 describe('inspectMachine', needs('chromium'), () => {
@@ -31,7 +33,10 @@ describe('inspectMachine', needs('chromium'), () => {
     writeFileSync(dir.file('light.mjs'), light(3_000));
     writeFileSync(
       dir.file('app.mjs'),
-      script(`await startTree({ id: 'street', children: [{ id: 'light', logic: light }] });`),
+      script(
+        `await startTree({ id: 'street', children: [{ id: 'light', logic: light }] });`,
+        BUILT,
+      ),
     );
     const inspector = await inspectMachine(dir.file('app.mjs'));
     onTestFinished(() => inspector.close());
@@ -52,6 +57,16 @@ describe('inspectMachine', needs('chromium'), () => {
     writeFileSync(dir.file('light.mjs'), light(5_000, "on: { hurry: 'green' }"));
     await page.getByRole('button', { name: 'hurry' }).waitFor();
     await litIs('yellow');
+    writeFileSync(
+      dir.file('light.mjs'),
+      light(5_000, 'on: { honk: {} }', "{ guard: () => false, target: 'red' },"),
+    );
+    await page.getByText("'absent' in").waitFor();
+    await page.getByRole('checkbox', { name: /slow .2/, checked: true }).waitFor();
+    expect(await page.getByLabel('Event data').inputValue()).toContain('"cars": 1');
+
+    await page.getByRole('button', { name: 'honk' }).dblclick();
+    expect(await page.getByRole('list', { name: 'Steps' }).getByText('honk').count()).toBe(1);
     await click('after 1 s');
     await litIs('red');
     await page.getByRole('button', { name: 'Back' }).click();

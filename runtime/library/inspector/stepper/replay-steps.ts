@@ -3,7 +3,13 @@ import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import { detailedChartOf } from '../../charts/action-text.ts';
-import { captionOf, transitionIdOf, withOrder, type ChartTransition } from '../../charts/chart.ts';
+import {
+  captionOf,
+  statesOf,
+  transitionIdOf,
+  withOrder,
+  type ChartTransition,
+} from '../../charts/chart.ts';
 import { isWithin, lineagesOf, transitionsIn } from '../../charts/layout/plan.ts';
 import { SKIPPED, forceable } from '../../testing/behaviour/forcing.ts';
 import {
@@ -19,6 +25,7 @@ import { pinned, withPinnedImports } from '../../testing/pinned.ts';
 import { INIT } from '../../testing/search/steps.ts';
 import { accepts, awaitedAfter, checkStartWith, mayOccur } from '../../testing/start-with.ts';
 import { shown } from '../recorder/redact.ts';
+import { relocate } from '../ui/stepper/branches.ts';
 import type { GuardResult, Position, Walk, WalkStep } from '../ui/stepper/wire.types.ts';
 import { fromEditable, guessesFor, toEditable, withPaths } from './guesses.ts';
 
@@ -45,16 +52,6 @@ interface Attempt {
 
 const activeIn = (snapshot?: AnyMachineSnapshot): string[] =>
   snapshot ? activeNodesOf(snapshot).map(({ path }) => path.join('.')) : [];
-
-/** Finds a clicked transition again. An edit may have renamed its state, or changed the delay that is part of a timer's event. */
-function find(possible: readonly ChartTransition[], id: string): ChartTransition | undefined {
-  const kind = /\|(xstate\.\w+\.)/.exec(id)?.[1];
-  const isOfState = (one: ChartTransition): boolean => id.startsWith(`${one.source}|`);
-  const similar = possible.filter(({ event }) =>
-    kind ? event.startsWith(kind) : id.includes(`|${event}|`),
-  );
-  return possible.find((one) => one.id === id) ?? similar.find(isOfState) ?? similar.at(-1);
-}
 
 function eventOf(clicked: ChartTransition | undefined, data?: unknown): AnyEventObject {
   if (!clicked) return { type: INIT, input: data };
@@ -155,11 +152,23 @@ class Walker {
     return this.#transitions.filter(({ source }) => active.includes(source));
   }
 
+  /** Starts the next step. A state that is gone may have been renamed, if an active one has its depth. */
+  locate(step: WalkStep): WalkStep | string {
+    this.attempt = newAttempt();
+    const states = [...statesOf(this.chart.root)].map(({ id }) => id);
+    return relocate(step, this.#transitions, (old) =>
+      states.includes(old)
+        ? [old]
+        : activeIn(this.snapshot).filter(
+            (id) => id && id.split('.').length === old.split('.').length,
+          ),
+    );
+  }
+
   /** Returns why the step is impossible, or null. */
   take({ transition: id, data, forced = {} }: WalkStep, earlier?: unknown): string | null {
-    this.attempt = newAttempt();
     const possible = this.#possible();
-    const clicked = find(possible, id);
+    const clicked = possible.find((one) => one.id === id);
     if (this.#depth++ > 0 && !clicked) return 'No active state has this transition.';
 
     const next = this.#awaited?.[0];
@@ -308,12 +317,19 @@ export function replaySteps(
   checkStartWith(machine, startWith);
   const walker = new Walker(machine, startWith);
 
-  const take = (step: WalkStep, at: number) => {
+  const take = (given: WalkStep, at: number) => {
+    const step = walker.locate(given);
+    if (typeof step === 'string') {
+      // The machine must start even so.
+      if (at === 0) walker.take({ ...given, forced: {} });
+      return { problem: step, isForced: false, ids: null };
+    }
+
     const problem = walker.take(step, earlier[at]?.guess);
     const { data, guards, skipped } = walker.attempt;
     const guess = step.data === undefined ? toEditable(data) : undefined;
     const isForced = skipped.length > 0 || guards.values().some(({ actual }) => actual);
-    return { problem, guess, isForced };
+    return { problem, guess, isForced, ids: { transition: step.transition, forced: step.forced } };
   };
   const outcomes = withPinnedImports(() => walk.steps.map(take));
 
@@ -331,6 +347,7 @@ export function replaySteps(
     guards: [...attempt.guards.values()],
     skipped: [...new Set(attempt.skipped)],
     problems: outcomes.map(({ problem }) => problem),
+    ids: outcomes.map(({ ids }) => ids),
     aids: outcomes.map(({ guess, isForced }) => ({ guess, isForced })),
   };
 }

@@ -7,6 +7,7 @@ import { Hono } from 'hono';
 import { z } from 'zod';
 import { jsonIn } from '../../../../machines/kernel/json.ts';
 import { closeServer } from '../../../system/close-server.ts';
+import type { ChartTransition } from '../../charts/chart.ts';
 import { inspectError } from '../errors.ts';
 import { isWatchMode, leaveForNextRun, previousRun } from '../follow.ts';
 import type { InspectorOptions } from '../inspector.types.ts';
@@ -20,7 +21,7 @@ import type { MachineInspector } from './stepper.types.ts';
 import { registeredExtension } from '../extension.ts';
 
 const STEPS_MAX = 1_000;
-const BODY_BYTES_MAX = 1024 * 1024;
+const BODY_BYTES_MAX = 8 * 1024 * 1024;
 /** The page's name in `follow.ts`. */
 const INSTANCE = 'stepper';
 
@@ -28,6 +29,7 @@ const step = z.object({
   transition: z.string(),
   data: z.unknown().optional(),
   forced: z.record(z.string(), z.boolean()).optional(),
+  known: z.array(z.custom<ChartTransition>((one) => Object(one).label !== undefined)).optional(),
 });
 const walkSchema = z.object({
   machine: z.string().optional(),

@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { assign, createMachine, fromPromise, sendParent, setup } from 'xstate';
+import { transitionsIn } from '../../../../runtime/library/charts/layout/plan.ts';
+import { knownTo } from '../../../../runtime/library/inspector/ui/stepper/branches.ts';
 import { replaySteps } from '../../../../runtime/library/inspector/stepper/replay-steps.ts';
 
 const ran: string[] = [];
@@ -126,6 +128,70 @@ describe('replaySteps', () => {
 });
 
 describe('replaySteps after an edit', () => {
+  /** `g>x` is a transition to `x` with the guard `g`, which is false. */
+  const branches = (text: string) =>
+    text.split(' ').map((one) => {
+      const [guard, target] = one.split('>');
+      return { target, ...(guard && { guard }) };
+    });
+  const machineOf = (state: object, name = 'a') =>
+    createMachine(
+      { initial: name, on: { go: '.z' }, states: { [name]: state, x: {}, y: {}, z: {} } },
+      { guards: { g: () => false, h: () => false, k: () => false } },
+    );
+  const afterEdit = (before, after, ...steps) => {
+    const all = transitionsIn(walk(before, { transition: '' }).chart.root);
+    return walk(after, ...steps.map((step) => ({ ...step, known: knownTo(step, all) })));
+  };
+  const [GONE, UNCLEAR] = ['no longer exists', 'cannot be told'];
+
+  it.each([
+    ['an insertion above', 'g>x >y', 0, 'h>z g>x >y', 1],
+    ['an insertion with the same target', 'g>x', 0, 'h>x g>x', 1],
+    ['a deletion above', 'h>z g>x', 1, 'g>x', 0],
+    ['a new order', 'g>x h>y', 0, 'h>y g>x', 1],
+    ['a renamed guard', 'g>x h>x', 0, 'h>x k>x', 1],
+    ['a new target', 'g>x h>y', 0, 'h>x g>z', 1],
+    ['twins that are unchanged', 'g>x g>x', 1, 'h>y g>x g>x', 2],
+    ['its deletion', 'g>x h>x', 0, 'h>x', GONE],
+    ['a new guard and target', 'g>x', 0, 'h>y', GONE],
+    ['two candidates', 'g>x', 0, 'h>x k>x', UNCLEAR],
+    ['the deletion of a twin', 'g>x g>x', 0, 'g>x', UNCLEAR],
+  ])('takes the same branch or none after %s', (_, before, index, after, expected) => {
+    const [old, edited] = [before, after].map((text) => machineOf({ on: { go: branches(text) } }));
+    const step = { transition: `a|go|${index}` };
+    expect(afterEdit(old, edited, { transition: '' }, step)).toMatchObject(
+      typeof expected === 'number'
+        ? { taken: [`a|go|${expected}`], problems: [null, null] }
+        : { active: ['a'], problems: [null, expect.stringContaining(expected)] },
+    );
+  });
+
+  it("follows a renamed state and a new delay, but takes no other timer or parent's transition", () => {
+    const old = machineOf({ on: { go: 'x' }, after: { 1: 'x', 2: 'y' } });
+    const active = (transition, ...edited) =>
+      afterEdit(old, machineOf(...edited), { transition: '' }, { transition }).active;
+    const timer = 'a|xstate.after.1.(machine).a|0';
+
+    expect(active('a|go|0', { on: { go: 'x' } }, 'b')).toEqual(['x']);
+    expect(active('a|go|0', {})).toEqual(['a']);
+    expect(active('a|go|0', {}, 'b')).toEqual(['b']);
+    expect(active(timer, { after: { 2: 'y', 3: 'x' } })).toEqual(['x']);
+    expect(active(timer, { after: { 2: 'y' } })).toEqual(['a']);
+  });
+
+  it('keeps a forced guard with its transition', () => {
+    const start = { transition: '', forced: { 'a||0': true } };
+    const after = (text: string) =>
+      afterEdit(...['g>x', text].map((one) => machineOf({ always: branches(one) })), start);
+
+    expect(after('h>y g>x')).toMatchObject({ active: ['x'], ids: [{ forced: { 'a||1': true } }] });
+    expect(after('h>y')).toMatchObject({
+      active: ['a'],
+      problems: [expect.stringContaining(GONE)],
+    });
+  });
+
   it('keeps an earlier guess only while it works', () => {
     const machine = createMachine({ context: ({ input }) => ({ town: input.town.trim() }) });
     const after = (guess) =>

@@ -5,21 +5,34 @@ import { IconButton, Mark } from '../parts/icon.tsx';
 import { useKeys } from '../parts/keys.tsx';
 import { Divider } from '../parts/panes.tsx';
 import { switchTheme } from '../parts/theme.ts';
-import { fault, position, START, take, trail, walk } from './stepper-store.ts';
+import {
+  described,
+  fault,
+  position,
+  START,
+  take,
+  trail,
+  walk,
+  type Trail,
+} from './stepper-store.ts';
 import type { Position, WalkStep } from './wire.types.ts';
 
 const goTo = (at: number) => (): void => void walk({ ...trail.value, at });
 
+const reveal = (step: HTMLElement | null): void => step?.scrollIntoView({ block: 'nearest' });
+
 /** Changes the step at `at`, and keeps the later ones. */
 function amend(at: number, change: Partial<WalkStep>): void {
-  const steps = trail.value.steps.map((one, index) => (index === at ? { ...one, ...change } : one));
+  const changed = { ...trail.value.steps[at], ...change } as Trail['steps'][number];
+  const steps = trail.value.steps.with(at, change.forced ? described(changed) : changed);
   void walk({ ...trail.value, steps });
 }
 
 /** Edits the data of the step that is shown. The step is replayed whenever the text is valid. */
 function DataField({ at, guess }: { readonly at: number; readonly guess: unknown }) {
   const [typed, setText] = useState<string>();
-  const { data = guess } = trail.value.steps[at] ?? {};
+  const { data = guess, known, transition } = trail.value.steps[at] ?? {};
+  const kind = known?.find(({ id }) => id === transition)?.kind;
   const text = typed ?? JSON.stringify(data, null, 1) ?? '';
   const [isValid, setValid] = useState(true);
   const edit = (value: string): void => {
@@ -33,7 +46,10 @@ function DataField({ at, guess }: { readonly at: number; readonly guess: unknown
   };
   return (
     <label>
-      <h3>{at === 0 ? 'Input' : 'Event data, output or error'} (JSON)</h3>
+      <h3>
+        {at === 0 ? 'Input' : ({ done: 'Output', error: 'Error' }[String(kind)] ?? 'Event data')}{' '}
+        (JSON)
+      </h3>
       <textarea
         rows={Math.min(8, text.split('\n').length + 1)}
         value={text}
@@ -57,9 +73,9 @@ function Details({ shown }: { readonly shown: Position }) {
     <div class="scrolled">
       <ol aria-label="Steps">
         {steps.map(({ label }, index) => (
-          <li key={index}>
+          <li key={index} ref={index === at ? reveal : null} class={index > at ? 'later' : ''}>
             <button type="button" aria-pressed={index === at} onClick={goTo(index)}>
-              {label}
+              <span>{label}</span>
               {aids[index]?.guess !== undefined && <em>guessed</em>}
               {aids[index]?.isForced && <em>forced</em>}
             </button>
@@ -106,6 +122,11 @@ function Details({ shown }: { readonly shown: Position }) {
   );
 }
 
+/** The second click of a double click would take whatever transition is under the pointer by then. */
+function ignoreRepeats(click: MouseEvent): void {
+  if (click.detail > 1 && (click.target as Element).closest('svg.chart')) click.stopPropagation();
+}
+
 function Chart({ shown: { chart, active, taken, status } }: { readonly shown: Position }) {
   const { steps, at } = trail.value;
   const hint = {
@@ -113,7 +134,7 @@ function Chart({ shown: { chart, active, taken, status } }: { readonly shown: Po
     error: 'The machine cannot start.',
   }[status];
   return (
-    <section class="panel view" aria-label="Statechart">
+    <section class="panel view" aria-label="Statechart" onClickCapture={ignoreRepeats}>
       <ChartFrame
         drawn={{ chart }}
         light={{ active, taken, pulse: at, ...(status === 'active' && { onTake: take }) }}
@@ -139,6 +160,20 @@ function Chart({ shown: { chart, active, taken, status } }: { readonly shown: Po
     </section>
   );
 }
+
+const Replaced = ({ lines }: { readonly lines: readonly string[] }) => (
+  <details class="offer replaced" open={lines.length <= 3}>
+    <summary>
+      {lines.length === 1 ? '1 import was' : `${lines.length} imports were`} replaced. Guards and
+      actions get placeholders instead.
+    </summary>
+    <ul>
+      {lines.map((line) => (
+        <li key={line}>{line}</li>
+      ))}
+    </ul>
+  </details>
+);
 
 /** Steps through a machine that is not running. */
 export function StepperPage() {
@@ -174,6 +209,7 @@ export function StepperPage() {
           {fault.value}
         </pre>
       )}
+      {shown?.replaced?.length ? <Replaced lines={shown.replaced} /> : undefined}
       {shown && (
         <main class="stepper">
           <Chart shown={shown} />

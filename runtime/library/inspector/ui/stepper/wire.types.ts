@@ -5,7 +5,7 @@
  *     GET  /api/stepper   {version}, which changes with the machine's source
  *     POST /api/stepper   Walk → Position
  */
-import type { Chart } from '../../../charts/chart.ts';
+import type { Chart, ChartTransition } from '../../../charts/chart.ts';
 import type { Json } from '../wire.types.ts';
 
 /** The first step is the start. Each later one takes a transition. */
@@ -15,6 +15,8 @@ export interface WalkStep {
   readonly data?: unknown;
   /** The results to use in place of guards, by transition id. */
   readonly forced?: Readonly<Record<string, boolean>> | undefined;
+  /** These transitions and their rivals, as they were when the ids were taken. */
+  readonly known?: readonly ChartTransition[] | undefined;
 }
 
 export interface Walk {
@@ -38,6 +40,8 @@ export interface Position {
   readonly machine: string;
   readonly machines: readonly string[];
   readonly chart: Chart;
+  /** For each import that has become a placeholder: which, and why. */
+  readonly replaced?: readonly string[];
   readonly active: readonly string[];
   readonly status: string;
   readonly context: Json;
@@ -50,6 +54,8 @@ export interface Position {
   readonly skipped: readonly string[];
   /** For each step: the data that was guessed, and whether a guard or an error was overruled. */
   readonly aids: readonly { readonly guess?: unknown; readonly isForced: boolean }[];
+  /** For each step: its ids in this chart, or null if its transitions were not found. */
+  readonly ids: readonly (Pick<WalkStep, 'transition' | 'forced'> | null)[];
   /** For each step: why it was skipped, or null. */
   readonly problems: readonly (string | null)[];
 }
