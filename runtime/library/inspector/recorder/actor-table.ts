@@ -277,6 +277,7 @@ export class ActorTable {
       status: 'running',
       snapshot: undefined,
       site: undefined,
+      row: undefined,
     });
     this.#crashed.delete(actor.path);
     actor.restarts = Math.max(actor.restarts, actor.crashes ?? 0);
@@ -296,7 +297,6 @@ export class ActorTable {
       Object.assign(actor, { snapshot: undefined, state: 'stopped' });
     actor.sinceMs = atMs;
     actor.hasExited = true;
-    actor.row = undefined;
     this.changed(actor);
     this.#unsettled.add(path);
     // The children of a crashed machine stop without inspection entries of their own.

@@ -381,8 +381,11 @@ export class Recorder {
     if (actor.hasExited && event.type === 'xstate.init' && snapshot.status === 'active')
       this.#table.renew(actor, false);
     this.#table.take(actor, incarnation, snapshot);
-    const { row, chart } = actor;
-    actor.row = undefined;
+    const { chart } = actor;
+    // An event may reach an actor that is stopping, and is then never handled.
+    const row = actor.row?.text === event.type || isInThread(snapshot) ? actor.row : undefined;
+    // An error that a machine does not handle is reported as a step, before the crash that it causes.
+    if (snapshot.status !== 'error') actor.row = undefined;
     const isUnmoved = transitions?.length === 0 && chart !== undefined;
     const refusedBy = isUnmoved ? refusalOf(chart, snapshot, event.type) : undefined;
     if (row && this.#log.isOpen(row)) {

@@ -1,6 +1,7 @@
-import { createMachine } from 'xstate';
+import { assign, createMachine, forwardTo, sendParent, setup } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { Recorder } from '../../../../../runtime/library/inspector/recorder/recorder.ts';
+import { packError, unpackError } from '../../../../../runtime/library/threads/wire.ts';
 import { startTestTree } from '../../../../../runtime/library/testing/index.ts';
 
 const card = createMachine({
@@ -56,6 +57,70 @@ describe('Recorder', () => {
       message: 'bank/cards/a crashed with { status: 502 }.',
     });
   });
+
+  it.each([undefined, resume])(
+    "blames the event of a child machine's action, with resume %j",
+    async (stored) => {
+      const logic = setup({ actors: { card } }).createMachine({
+        invoke: { id: 'card', src: 'card' },
+        on: { thaw: { actions: forwardTo('card') } },
+      });
+      await using at = await bank({
+        ...KINDS.plain,
+        children: [{ id: 'a', logic, resume: stored }],
+      });
+      await at.send({ type: 'thaw', thrown: 'No.' });
+
+      const { ended } = at.recorder.all();
+      const crashOf = (id) =>
+        at.recorder.endedDetailsOf(ended.find((row) => row.id === id).path).crash;
+      expect(crashOf('card')).toMatchObject({ event: 'thaw', state: 'frozen', message: 'No.' });
+      expect(crashOf('a')).toMatchObject({ event: 'xstate.error.actor.card' });
+    },
+  );
+
+  it('takes back the step of a child machine if its event is rejected', async () => {
+    const till = createMachine({
+      initial: 'shut',
+      states: { shut: { on: { open: 'open' } }, open: { entry: sendParent({ type: 'opened' }) } },
+    });
+    const logic = setup({ actors: { till } }).createMachine({
+      invoke: { id: 'till', src: 'till' },
+      on: {
+        open: { actions: forwardTo('till') },
+        opened: { actions: assign(() => JSON.parse('')) },
+      },
+    });
+    await using at = await bank({ ...KINDS.plain, children: [{ id: 'a', logic, resume }] });
+    await at.send({ type: 'open' });
+
+    const { actors, log } = at.recorder.all();
+    expect(log.map(({ text }) => text)).toContain('rejection');
+    expect(actors.find(({ id }) => id === 'till')).toMatchObject({
+      state: 'shut',
+      status: 'running',
+    });
+    expect(at.recorder.detailsOf('bank/cards/a/till').steps.at(-1).event).toBe('(undone)');
+  });
+
+  it.each([
+    [{ status: 502, token: 'abc' }, '{ status: 502, token: (secret) }'],
+    [null, 'null'],
+    [undefined, 'undefined'],
+  ])(
+    'shows the thrown value %j in the log and the reports, and from a thread',
+    async (thrown, text) => {
+      await using at = await bank(KINDS.plain);
+      const reports = [];
+      at.tree.onReport((report) => reports.push(report));
+      await at.send({ type: 'thaw', thrown });
+
+      const message = `bank/cards/a crashed with ${text}.`;
+      expect(reports[0].reason.cause.message).toBe(message);
+      expect(at.recorder.all().log.find(({ kind }) => kind === 'crash').detail).toBe(message);
+      expect(unpackError(structuredClone(packError(thrown)))).toBe(text);
+    },
+  );
 
   it('shows that the root has given up, and why', async () => {
     await using at = await bank({ ...KINDS.plain, intensity: 0 }, { intensity: 0 });
