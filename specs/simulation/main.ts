@@ -12,7 +12,7 @@ import { runWorlds } from './outages.ts';
 import type { RunResult } from './world.ts';
 
 const USAGE =
-  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]] [--rules] [--tools] [--releases [--modes LIST] [--without-schemas]] [--operators [--modes LIST]] [--commands [--modes LIST]] [--live [--modes LIST]] [--groups [--modes LIST]]';
+  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable] [--xstate [--modes LIST] [--with LIST] [--without LIST]] [--rules] [--tools] [--inspector [--modes LIST]] [--releases [--modes LIST] [--without-schemas]] [--operators [--modes LIST]] [--commands [--modes LIST]] [--live [--modes LIST]] [--groups [--modes LIST]]';
 /** Beyond this one run takes hours and gigabytes. */
 const PEERS_MAX = 1000;
 const SEEDS_MAX = 1_000_000;
@@ -44,6 +44,7 @@ function parseOptions(args: readonly string[]) {
       xstate: { type: 'boolean', default: false },
       rules: { type: 'boolean', default: false },
       tools: { type: 'boolean', default: false },
+      inspector: { type: 'boolean', default: false },
       releases: { type: 'boolean', default: false },
       operators: { type: 'boolean', default: false },
       commands: { type: 'boolean', default: false },
@@ -76,6 +77,8 @@ function parseOptions(args: readonly string[]) {
     isRules: values.rules,
     /** The test tools on such programs, instead of peers. */
     isTools: values.tools,
+    /** The inspector's view of such programs, instead of peers. */
+    isInspector: values.inspector,
     /** Generated releases of a machine instead of peers. */
     isReleases: values.releases,
     /** What operators see of keyed actors, instead of peers. */
@@ -175,6 +178,8 @@ async function main(options: Options): Promise<number> {
   if (options.isXState) return (await import('./xstate/command.ts')).runXStateSeeds(options);
   if (options.isRules) return (await import('./xstate/rules.ts')).runRuleSeeds(options);
   if (options.isTools) return (await import('./xstate/tools/command.ts')).runToolSeeds(options);
+  if (options.isInspector)
+    return (await import('./xstate/inspector/command.ts')).runInspectorSeeds(options);
   if (options.isReleases) return (await import('./releases/command.ts')).runReleaseSeeds(options);
   if (options.isOperators)
     return (await import('./operators/command.ts')).runOperatorSeeds(options);

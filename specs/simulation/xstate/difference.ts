@@ -82,7 +82,11 @@ function compareStep(
 }
 
 /** A run ends early only with a failure or a status, so the traces differ before one of them ends. */
-function firstDifference(expected: Trace, actual: Trace, mode: Mode): Difference | undefined {
+export function firstDifference(
+  expected: Trace,
+  actual: Trace,
+  mode: Mode,
+): Difference | undefined {
   for (const [step, observation] of expected.entries()) {
     const found = compareStep(observation, actual[step], mode);
     const { hasOrphans } = observation;

@@ -63,7 +63,8 @@ export class PlainSubject implements Subject {
 
   async start(): Promise<void> {
     const { peer } = this.program;
-    if (peer) this.actors.set(PEER_PATH, createActor(peer, { id: 'b' }).start());
+    const inspect = this.#world.watcher?.inspect;
+    if (peer) this.actors.set(PEER_PATH, createActor(peer, { id: 'b', inspect }).start());
     this.#startMain();
 
     if (this.#expectations.awaitsReady)
@@ -90,7 +91,10 @@ export class PlainSubject implements Subject {
   }
 
   async crash(): Promise<void> {
-    if (this.#expectations.afterCrash !== 'restarts' || !this.#handles('crash')) return;
+    const { watcher } = this.#world;
+    if (this.#expectations.afterCrash !== 'restarts') return watcher?.onRejected?.('crash');
+    if (watcher) this.#crashVisibly();
+    if (!this.#handles('crash')) return;
     this.#main.stop();
     this.#startMain();
     await passTime(this, this.#world, 0);
@@ -110,6 +114,14 @@ export class PlainSubject implements Subject {
     return this.actors.get(MAIN_PATH);
   }
 
+  /** XState leaves the children of a failed machine running. */
+  #crashVisibly(): void {
+    const { failure } = this;
+    this.send({ type: 'crash' });
+    if (this.#handles('crash')) for (const actor of this.#created) actor['_stop']();
+    this.failure = failure;
+  }
+
   #handles(type: string): boolean {
     return this.program.main.events.includes(type);
   }
@@ -124,7 +136,9 @@ export class PlainSubject implements Subject {
   }
 
   #startMain(): void {
-    const inspect = ({ type, snapshot, actorRef }) => {
+    const inspect = (seen) => {
+      const { type, snapshot, actorRef } = seen;
+      this.#world.watcher?.inspect(seen);
       if (type === '@xstate.actor') this.#created.push(actorRef);
       if (type !== '@xstate.microstep') return;
       const parents = snapshot._nodes

@@ -20,6 +20,8 @@ export interface Observation {
   /** Whether the process may have been killed during the step. */
   readonly mayLoseEffects?: boolean;
   readonly hasOrphans?: boolean;
+  /** The facts of the world's watcher. */
+  readonly watched?: Facts | undefined;
 }
 
 export type Trace = readonly Observation[];
@@ -68,7 +70,8 @@ class Player {
       if (this.#subject.failure === undefined) await this.#take(step);
       if (await this.#isActive()) await this.#subject.afterStep?.(stepNumber);
 
-      trace.push(await this.#observe(step));
+      const observation = await this.#observe(step);
+      trace.push({ ...observation, watched: await this.#world.watcher?.facts(stepNumber) });
       if (!(await this.#isActive())) break;
     }
     return trace;
@@ -178,8 +181,7 @@ export async function traceInXState(
   return subject.isInvalid ? undefined : trace;
 }
 
-export async function traceInTree(text: string, mode: Mode): Promise<Trace> {
-  const world = new World();
+export async function traceInTree(text: string, mode: Mode, world = new World()): Promise<Trace> {
   await using subject = new TreeSubject(text, world, mode);
   return await new Player(subject, world, playOptionsOf(mode)).play();
 }

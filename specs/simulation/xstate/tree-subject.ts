@@ -55,7 +55,9 @@ export class TreeSubject implements Subject {
 
   async start(): Promise<void> {
     try {
-      await this.#startTree(await this.#process.open(this.#spec, this.#storage));
+      const tree = await this.#process.open(this.#spec, this.#storage);
+      if (this.#world.watcher) await this.#world.watcher.onTree(tree);
+      await this.#startTree(tree);
     } catch (error) {
       this.onFailure(error);
     }

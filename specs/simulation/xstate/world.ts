@@ -1,4 +1,7 @@
 /** The world outside a program: it records effects, and holds the promises and callbacks that wait for it. */
+import type { InspectionEvent } from 'xstate';
+import type { Tree } from '../../../supervisor/index.ts';
+import type { Facts } from './facts.ts';
 import { show, withoutIds } from './show.ts';
 
 export interface JobControls {
@@ -9,6 +12,18 @@ export interface JobControls {
 
 export interface Job extends JobControls {
   readonly name: string;
+}
+
+/** Follows a run from outside, as the inspector does. */
+export interface Watcher {
+  /** The `inspect` option of `createActor`. */
+  inspect?(seen: InspectionEvent): void;
+  /** Called before a tree starts. */
+  onTree?(tree: Tree): void | Promise<void>;
+  /** Called when a stored actor would reject an event, which XState therefore never gets. */
+  onRejected?(type: string): void;
+  /** Called after each step of the script, counted from 0. */
+  facts(step: number): Facts | Promise<Facts>;
 }
 
 /** After a known difference, a program can reach an endless loop that it avoids under XState. */
@@ -30,6 +45,11 @@ export class World {
   elapsedMs = (): number => 0;
   /** Grows for as long as the program does something. */
   activity = 0;
+  readonly watcher: Watcher | undefined;
+
+  constructor(watcher?: Watcher) {
+    this.watcher = watcher;
+  }
 
   record(actor: string | undefined, effect: string): void {
     const name = withoutIds(String(actor));

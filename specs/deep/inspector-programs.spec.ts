@@ -1,0 +1,29 @@
+import { describe, expect, it } from 'vitest';
+import { FIRST_WIDE_SEED } from '../simulation/xstate/grammar/later-features.ts';
+import { textOf } from '../simulation/xstate/grammar/program.ts';
+import { checkPage, comparePage } from '../simulation/xstate/inspector/check.ts';
+import { PAGE_MODE_NAMES, pageProgramFor } from '../simulation/xstate/inspector/modes.ts';
+import { ServedPage } from '../simulation/xstate/inspector/served-page.ts';
+import { repetitions } from '../support/repetitions.ts';
+import { partsOf, seedsFrom } from '../support/seed-ranges.ts';
+
+describe("the inspector's page", () => {
+  it.each(partsOf(FIRST_WIDE_SEED, repetitions(4, 2000), 10))(
+    'shows what XState does in every mode, from seed $firstSeed',
+    async ({ firstSeed, seeds }) => {
+      for (const seed of seedsFrom(firstSeed, seeds))
+        for (const mode of PAGE_MODE_NAMES)
+          expect((await checkPage(seed, mode)).report).toBeUndefined();
+    },
+  );
+
+  it("shows the same through the server's WebSocket", async () => {
+    const viewer = { isSelected: false };
+    const text = textOf(pageProgramFor(1014, 'crashed', viewer));
+    await using page = new ServedPage();
+
+    const { facts, lie } = await comparePage(text, 'crashed', viewer, page);
+    expect(lie).toBeUndefined();
+    expect(facts['crash of a (1)']).toMatch(/^on crash in m/);
+  });
+});
