@@ -3,21 +3,25 @@
  *
  *     {"machine": "door", "hash": "…", "transitions": [{"source": "closed", "event": "open", "index": 0, "count": 3}]}
  *
- * `hash` identifies the tested definition. Every transition has a row, even if it was never taken.
+ * `hash` identifies the tested transitions, and `definition` the whole machine. Files of 0.6.0 and
+ * earlier have no `definition`. Every transition has a row, even if it was never taken.
  * A test run replaces its file, and the counts of all files in a folder are summed.
  */
 import { hash } from 'node:crypto';
 import { mkdir, readdir, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import type { AnyStateMachine } from 'xstate';
 import { z } from 'zod';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { readSavedText } from '../../system/saved-text.ts';
-import { statesOf, type Chart, type ChartTransition } from './chart.ts';
+import { detailedChartOf } from './action-text.ts';
+import { guardOf, statesOf, type Chart, type ChartTransition } from './chart.ts';
 import { chartError } from './errors.ts';
 
 const schema = z.object({
   machine: z.string().max(256),
   hash: z.string().max(128),
+  definition: z.string().max(128).optional(),
   transitions: z
     .array(
       z.object({
@@ -41,6 +45,8 @@ export interface Coverage {
   }[];
 }
 
+type SavedCoverage = z.infer<typeof schema>;
+
 /** Maximum files read from a folder. A project has one per machine. */
 const FILES_MAX = 500;
 /** Maximum file size. A thousand transitions take about 80 kB. */
@@ -55,6 +61,20 @@ export function chartHash(chart: Chart): string {
   return hash('sha256', JSON.stringify(facts));
 }
 
+/** Identifies a chart for display. It leaves out code and the arguments of actions, whose text differs between compilers. */
+function definitionOf({ root }: Chart): string {
+  const facts = JSON.stringify(root, (key, value) => {
+    if (/^(?:entry|exit|invokes|actions|initialActions)$/.test(key))
+      return value.map((text: string) => text.replace(/^inline\b.*|[({ ].*/s, ''));
+    if (!value?.guard) return /^(?:description|label|output)$/.test(key) ? undefined : value;
+    const guard = /\b(?:inline|guard)\b/.test(value.guard)
+      ? 'inline'
+      : guardOf(value)?.split('{')[0];
+    return [value.id, value.targets, value.reenter, guard, { actions: value.actions }];
+  });
+  return hash('sha256', facts);
+}
+
 /** `counts` is keyed by transition id. */
 export function coverageOf(chart: Chart, counts: ReadonlyMap<string, number>): Coverage {
   const transitions = transitionsOf(chart).map(({ id, source, event }) => ({
@@ -67,8 +87,14 @@ export function coverageOf(chart: Chart, counts: ReadonlyMap<string, number>): C
 }
 
 /** Creates missing folders. Throws MESH_ERR_CHART_COVERAGE. */
-export const writeCoverage = (path: string, coverage: Coverage): Promise<void> =>
-  writeText(path, `${JSON.stringify(coverage, undefined, 1)}\n`);
+export function writeCoverage(
+  path: string,
+  coverage: Coverage,
+  machine: AnyStateMachine,
+): Promise<void> {
+  const definition = definitionOf(detailedChartOf(machine));
+  return writeText(path, `${JSON.stringify({ definition, ...coverage }, undefined, 1)}\n`);
+}
 
 /** Writes coverage in any format and creates missing folders. Throws MESH_ERR_CHART_COVERAGE. */
 export async function writeText(path: string, text: string): Promise<void> {
@@ -83,7 +109,7 @@ export async function writeText(path: string, text: string): Promise<void> {
 }
 
 /** Throws MESH_ERR_CHART_COVERAGE if the file is unreadable or is not a coverage file. */
-export async function readCoverage(path: string): Promise<Coverage> {
+export async function readCoverage(path: string): Promise<SavedCoverage> {
   try {
     const { size } = await stat(path);
     if (size > FILE_BYTES_MAX) throw new Error(`the file is too large (${size} bytes)`);
@@ -96,7 +122,7 @@ export async function readCoverage(path: string): Promise<Coverage> {
 }
 
 /** Reads a machine's coverage from all files in a folder. Invalid files are skipped. */
-export async function coverageIn(folder: string, machine: string): Promise<Coverage[]> {
+export async function coverageIn(folder: string, machine: string): Promise<SavedCoverage[]> {
   const names = await readdir(folder).catch((error: unknown) => {
     if (codeOf(error) === 'ENOENT') return [];
     throw chartError('MESH_ERR_CHART_COVERAGE', `Reading the folder ${folder} failed.`, {
@@ -110,14 +136,18 @@ export async function coverageIn(folder: string, machine: string): Promise<Cover
   );
 }
 
-/** Sums the counts by transition id. Coverage of other definitions is ignored. */
-export function countsOf(chart: Chart, coverages: readonly Coverage[]): Map<string, number> {
-  const wanted = chartHash(chart);
-  const counts = new Map<string, number>();
-  for (const { transitions } of coverages.filter((one) => one.hash === wanted))
-    for (const { source, event, index, count } of transitions) {
-      const id = `${source}|${event}|${index}`;
-      counts.set(id, (counts.get(id) ?? 0) + count);
-    }
+/** Sums the counts of a chart for display by transition id. Undefined if all files are of other definitions. */
+export function countsOf(chart: Chart, files: readonly SavedCoverage[]) {
+  const [definition, wanted] = [definitionOf(chart), chartHash(chart)];
+  const exact = files.filter((one) => one.definition === definition);
+  const own =
+    exact.length > 0 ? exact : files.filter((one) => !one.definition && one.hash === wanted);
+  if (own.length === 0) return undefined;
+
+  const counts = new Map(transitionsOf(chart).map(({ id }) => [id, 0]));
+  for (const { source, event, index, count } of own.flatMap(({ transitions }) => transitions)) {
+    const id = `${source}|${event}|${index}`;
+    if (counts.has(id)) counts.set(id, (counts.get(id) ?? 0) + count);
+  }
   return counts;
 }

@@ -2,7 +2,7 @@
  * Formats transition coverage as an lcov tracefile for `genhtml`, editors and coverage services.
  * Each transition is reported as a branch on the source line that names its event.
  */
-import type { Chart, ChartState, ChartTransition } from './chart.ts';
+import { statesOf, type Chart, type ChartState, type ChartTransition } from './chart.ts';
 import type { Coverage } from './coverage.ts';
 
 /** The state config key under which each kind of transition is defined. */
@@ -13,10 +13,16 @@ const KEY_OF: Readonly<Record<Exclude<ChartTransition['kind'], 'event'>, string>
   error: 'onError',
 };
 
-/** `text` is the source of the module at `path`. */
-export function lcovOf(chart: Chart, coverage: Coverage, path: string, text: string): string {
+/** `text` is the source of the module at `path`, and `variable` the machine's name in it. */
+export function lcovOf(
+  chart: Chart,
+  coverage: Coverage,
+  path: string,
+  text: string,
+  variable = 'default',
+): string {
   const lines = new Map<number, number[]>();
-  const offsets = offsetsOf(chart, text);
+  const offsets = offsetsOf(chart.root, text, startOf(chart, text, variable));
   for (const { source, event, index, count } of coverage.transitions) {
     const line = lineAt(text, offsets.get(`${source}|${event}|${index}`) ?? 0);
     lines.set(line, [...(lines.get(line) ?? []), count]);
@@ -46,7 +52,7 @@ export function lcovOf(chart: Chart, coverage: Coverage, path: string, text: str
  * Finds each transition's source offset: the first matching key after its state's key. A generated
  * transition does not appear in the source and is attributed to its state.
  */
-function offsetsOf({ name, root }: Chart, text: string): Map<string, number> {
+function offsetsOf(root: ChartState, text: string, start: number): Map<string, number> {
   const offsets = new Map<string, number>();
   /** Returns the last offset within the state, after which the next state is defined. */
   const visit = (state: ChartState, from: number): number => {
@@ -60,8 +66,30 @@ function offsetsOf({ name, root }: Chart, text: string): Map<string, number> {
     for (const child of state.states) next = visit(child, offsetOf(text, child.key, next + 1));
     return Math.max(last, next);
   };
-  visit(root, Math.max(0, text.search(new RegExp(`\\bid:\\s*['"]${escaped(name)}['"]`))));
+  visit(root, start);
   return offsets;
+}
+
+/** A module can have several machines with one id, or with none. Takes the one with the most of the chart's keys, and then the named one. */
+function startOf({ name, root }: Chart, text: string, variable: string): number {
+  const keys = [...statesOf(root)].flatMap((one) => [
+    one.key,
+    ...one.transitions.map(({ event }) => event),
+  ]);
+  const id = new RegExp(`\\bid:\\s*['"]${escaped(name)}['"]`);
+  const named = text.search(`\\b(?:const|let|var|function|export) ${escaped(variable)}\\b`);
+  const calls = text
+    .matchAll(/\bcreateMachine\b(?=[(<])/g)
+    .map(({ index }) => index)
+    .toArray();
+
+  const parts = [0, ...calls].map((start, at) => {
+    const part = text.slice(start, calls[at]);
+    const found = keys.filter((key) => offsetOf(part, key, 0) > 0).length + Number(id.test(part));
+    const isNamed = named >= 0 && start === calls.find((call) => call > named);
+    return { start: start + Math.max(0, part.search(id)), score: 2 * found + Number(isNamed) };
+  });
+  return parts.reduce((best, one) => (one.score > best.score ? one : best)).start;
 }
 
 const escaped = (key: string): string => key.replaceAll(/\W/g, String.raw`\$&`);

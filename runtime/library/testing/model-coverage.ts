@@ -92,7 +92,7 @@ export class ModelCoverage {
    * Writes are serialized, so the last one has all counts. Rejects with MESH_ERR_CHART_COVERAGE.
    */
   write(file: string): Promise<void> {
-    return this.#enqueue(() => writeCoverage(file, this.coverage()));
+    return this.#enqueue(() => writeCoverage(file, this.coverage(), this.#machine));
   }
 }
 

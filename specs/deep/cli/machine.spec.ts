@@ -1,7 +1,9 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { createMachine } from 'xstate';
 import { MACHINES } from '../../../runtime/built-in-machines/catalog.ts';
-import { chartOf } from '../../../runtime/library/charts/chart.ts';
+import { detailedChartOf } from '../../../runtime/library/charts/action-text.ts';
 import { coverageView } from '../../../runtime/library/inspector/views/coverage-view.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
@@ -53,6 +55,7 @@ describe('mesh machine graph', () => {
   ])('starts no actor of a script that %s', async (_, ending) => {
     using dir = scratch();
     const script = `import { writeFileSync } from 'node:fs';
+import { resolve } from 'node:path';
       import { createMachine } from '${XSTATE}';
       import { startTree } from '${new URL('../../../runtime/actors.ts', import.meta.url)}';
       import { createTree } from '${new URL('../../../supervisor/index.ts', import.meta.url)}';
@@ -211,7 +214,8 @@ describe('mesh machine test', () => {
         'door: 2 states, 1 steps, 1 of 2 transitions taken\n  not taken  closed: lock',
       ),
     ]);
-    expect(JSON.parse(readFileSync(dir.file('here/coverage/door.json'), 'utf8'))).toMatchObject({
+    const saved = /coverage +(.*here.coverage.door-.*)/.exec(stdout)[1];
+    expect(JSON.parse(readFileSync(resolve(dir.path, saved), 'utf8'))).toMatchObject({
       machine: 'door',
       transitions: [
         { event: 'open', count: 1 },
@@ -223,16 +227,41 @@ describe('mesh machine test', () => {
     expect(existsSync(dir.file('my.json'))).toBe(true);
   });
 
+  it('saves one coverage file for each machine without an id, and replaces it after an edit', async () => {
+    using dir = scratch();
+    const save = async (name, event) => {
+      const config = { initial: 'a', states: { a: { on: { [event]: 'b' } }, b: {} } };
+      const xstate = import.meta.resolve('xstate');
+      writeFileSync(
+        dir.file(name),
+        `import { createMachine } from '${xstate}'; export default createMachine(${JSON.stringify(config)});`,
+      );
+      await mesh(['machine', 'test', `./${name}`, '--coverage', '--home', dir.path], {
+        cwd: dir.path,
+      });
+      return detailedChartOf(createMachine(config));
+    };
+    const charts = [
+      await save('one.mjs', 'go'),
+      await save('two.mjs', 'run'),
+      await save('two.mjs', 'fly'),
+    ];
+    const views = await Promise.all(
+      charts.map((chart) => coverageView(chart, dir.file('coverage'))),
+    );
+    expect(views.map(({ covered }) => covered)).toEqual([1, undefined, 1]);
+  });
+
   it('passes for every built-in machine, and saves the coverage for the inspector', async () => {
     using dir = scratch();
     const args = ['machine', 'test', '--home', dir.path, '--json'];
     const all = JSON.parse((await mesh([...args, '--all'], { cwd: dir.path })).stdout);
     expect(all.map(({ machine }) => machine)).toEqual(Object.keys(MACHINES));
     for (const [name, { load }] of Object.entries(MACHINES)) {
-      const view = await coverageView(chartOf(await load()), dir.file('coverage'));
+      const view = await coverageView(detailedChartOf(await load()), dir.file('coverage'));
       // The requester gives up after 4,096 pages, which is beyond its models.
       const covered = view.total - (name === 'requester' ? 1 : 0);
-      expect(view, name).toMatchObject({ available: true, isCurrent: true, covered });
+      expect(view, name).toMatchObject({ available: true, covered });
     }
     const one = JSON.parse((await mesh([...args, 'rollout'], { cwd: dir.path })).stdout);
     expect(one).toMatchObject({ machine: 'rollout', uncovered: [], file: null });

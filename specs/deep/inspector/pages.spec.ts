@@ -1,6 +1,7 @@
 /** The pages beside the tree, as their server gives them. */
 import { writeFile } from 'node:fs/promises';
 import { describe, expect, it } from 'vitest';
+import { createMachine } from 'xstate';
 import { chartOf } from '../../../runtime/library/charts/chart.ts';
 import { coverageOf, writeCoverage } from '../../../runtime/library/charts/coverage.ts';
 import { createFakeMesh } from '../../support/control/fake-mesh.ts';
@@ -128,7 +129,7 @@ describe('a rollback from the dashboard', () => {
 });
 
 describe('the coverage of a chart', () => {
-  it('merges its files, and reports files that belong to another machine definition', async () => {
+  it('merges its files, and ignores files that belong to another machine definition', async () => {
     using folder = scratch();
     const chart = chartOf(doorMachine);
     await using at = await inspectorWorld({}, { coverageDir: folder.file('here') });
@@ -137,15 +138,14 @@ describe('the coverage of a chart', () => {
     expect(await (await get()).json()).toMatchObject({ available: false });
     expect((await get('window')).status).toBe(404);
     const once = coverageOf(chart, new Map([['closed|open|0', 2]]));
-    await writeCoverage(folder.file('here/old.json'), { ...once, hash: 'another' });
-    expect(await (await get()).json()).toMatchObject({ available: true, isCurrent: false });
-    await writeCoverage(folder.file('here/a.json'), once);
-    await writeCoverage(folder.file('here/b.json'), once);
+    await writeCoverage(folder.file('here/old.json'), once, createMachine({ id: 'door' }));
+    expect(await (await get()).json()).toMatchObject({ available: false });
+    await writeCoverage(folder.file('here/a.json'), once, doorMachine);
+    await writeCoverage(folder.file('here/b.json'), once, doorMachine);
     await writeFile(folder.file('here/broken.json'), '{');
     expect(await (await get()).json()).toEqual({
       available: true,
       machine: 'door',
-      isCurrent: true,
       covered: 1,
       total: 2,
       transitions: [

@@ -1,6 +1,7 @@
+import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { join, relative, resolve } from 'node:path';
 import type { AnyStateMachine } from 'xstate';
 import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import { chartOf } from '../../charts/chart.ts';
@@ -56,9 +57,9 @@ export async function testOne(invocation: Invocation, name: string) {
       ? testModels(machine, invocation.options['guess'] === true ? guessing : models, 'failures')
       : testModels(machine, models ?? {}, 'certain', searches);
 
-  const file = coverageFile(invocation, tested.machine);
+  const file = coverageFile(invocation, name, tested.machine);
   if (file?.endsWith('.info')) await writeText(file, await tracefileOf(name, machine, tested));
-  else if (file !== undefined) await writeCoverage(file, tested.coverage);
+  else if (file !== undefined) await writeCoverage(file, tested.coverage, machine);
 
   const failures = [...tested.failures, ...(await lateFailures())];
   const [failure] = failures;
@@ -180,17 +181,19 @@ async function tracefileOf(
       'MESH_ERR_CHART_COVERAGE',
       `Cannot write the coverage of ${name} as lcov: that requires the path of a module.`,
     );
-  const path = resolve(name.split('#')[0] ?? '');
-  return lcovOf(chartOf(machine), coverage, path, await readFile(path, 'utf8'));
+  const [file = '', variable] = name.split('#');
+  return lcovOf(chartOf(machine), coverage, resolve(file), await readFile(file, 'utf8'), variable);
 }
 
 /**
  * Returns the requested coverage file, or a default one in the state directory. Undefined without
  * `--coverage`.
  */
-function coverageFile({ options, home }: Invocation, machine: string): string | undefined {
+function coverageFile({ options, home }: Invocation, name: string, id: string): string | undefined {
   const requested = options['coverage'];
   if (requested === undefined) return undefined;
-  const name = `${machine.replace(/[^\w.-]/g, '_')}.json`;
-  return text(requested) ?? join(coverageDir(home), name);
+  // Machines can share an id, so the name also depends on where the machine is defined.
+  const folder = coverageDir(home);
+  const place = looksLikePath(name) ? `-${hash('sha256', relative(folder, name)).slice(0, 8)}` : '';
+  return text(requested) ?? join(folder, `${id.replace(/[^\w.-]/g, '_')}${place}.json`);
 }

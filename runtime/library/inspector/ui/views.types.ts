@@ -27,11 +27,6 @@ export type Availability<Body> =
 /** How often model-based tests or specs took each transition. */
 export type CoverageView = Availability<{
   readonly machine: string;
-  /**
-   * Whether coverage was measured on the current statechart. If not, the ids may refer to other
-   * transitions.
-   */
-  readonly isCurrent: boolean;
   readonly covered: number;
   readonly total: number;
   readonly transitions: readonly {

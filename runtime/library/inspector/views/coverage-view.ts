@@ -1,5 +1,5 @@
 import type { Chart } from '../../charts/chart.ts';
-import { chartHash, countsOf, coverageIn, coverageOf } from '../../charts/coverage.ts';
+import { countsOf, coverageIn } from '../../charts/coverage.ts';
 import type { CoverageView } from '../ui/views.types.ts';
 
 /** Reads a statechart's coverage from the files in some directories. Throws MESH_ERR_CHART_COVERAGE. */
@@ -8,24 +8,17 @@ export async function coverageView(
   ...folders: readonly string[]
 ): Promise<CoverageView> {
   const files = (await Promise.all(folders.map((folder) => coverageIn(folder, chart.name)))).flat();
-  const hash = chartHash(chart);
-  const isCurrent = files.some((file) => file.hash === hash);
-  if (files.length === 0) {
+  const counts = countsOf(chart, files);
+  if (!counts) {
+    const why =
+      files.length === 0
+        ? `No test run has recorded coverage for ${chart.name}.`
+        : `The saved coverage is of another machine named ${chart.name}, or of another version of this one.`;
     const hint = `Run \`mesh machine test FILE --guess --coverage\` with the file of the machine, or let \`modelTests\` write a coverage file to \`${folders[0]}\`.`;
-    return { available: false, why: `No test run has recorded coverage for ${chart.name}.`, hint };
+    return { available: false, why, hint };
   }
-  const { transitions } = isCurrent
-    ? coverageOf(chart, countsOf(chart, files))
-    : (files[0] ?? coverageOf(chart, new Map()));
-  return {
-    available: true,
-    machine: chart.name,
-    isCurrent,
-    covered: transitions.filter(({ count }) => count > 0).length,
-    total: transitions.length,
-    transitions: transitions.map(({ source, event, index, count }) => ({
-      id: `${source}|${event}|${index}`,
-      count,
-    })),
-  };
+
+  const transitions = [...counts].map(([id, count]) => ({ id, count }));
+  const covered = transitions.filter(({ count }) => count > 0).length;
+  return { available: true, machine: chart.name, covered, total: counts.size, transitions };
 }

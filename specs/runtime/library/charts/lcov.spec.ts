@@ -53,3 +53,20 @@ it('lcovOf reports each transition as a branch, on the line of its event', () =>
     '',
   ]);
 });
+
+it('lcovOf finds the lines of a machine among others without an id', () => {
+  const text = `const one = createMachine({ states: { a: { on: { go: 'a' } } } });
+const two = createMachine({ states: { a: { on: { go: 'a' } } } });
+const three = createMachine({ states: { a: { on: { go: 'a', run: 'a' } } } });`;
+  const lineOf = (on, variable?) => {
+    const chart = chartOf(createMachine({ initial: 'a', states: { a: { on } } }));
+    return /^DA:(\d)/m.exec(
+      lcovOf(chart, coverageOf(chart, new Map()), '/m.ts', text, variable),
+    )[1];
+  };
+  expect([
+    lineOf({ go: 'a' }, 'one'),
+    lineOf({ go: 'a' }, 'two'),
+    lineOf({ go: 'a', run: 'a' }),
+  ]).toEqual(['1', '2', '3']);
+});
