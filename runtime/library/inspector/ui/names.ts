@@ -1,4 +1,5 @@
 /** Formats names, times and numbers for display. */
+import { milliseconds } from '../../charts/chart.ts';
 import type { ActorRow, LogRow } from './wire.types.ts';
 
 /**
@@ -9,11 +10,16 @@ export function eventName(type: string): string {
   const [, moved, timer] = /^timer\.(\w+) (.+)$/.exec(type) ?? [];
   if (moved !== undefined && timer !== undefined) return `${eventName(timer)} ${moved}`;
   const [, delay] = /^xstate\.after\.([^.]+)\./.exec(type) ?? [];
-  if (delay !== undefined) return `after ${/^\d+$/.test(delay) ? duration(Number(delay)) : delay}`;
+  if (delay !== undefined)
+    return `after ${/^\d+$/.test(delay) ? milliseconds(Number(delay)) : delay}`;
   const [, what, actor = ''] = /^xstate\.(done|error)\.(?:actor|state)\.(.*)$/.exec(type) ?? [];
   if (what !== undefined) return `${what}(${actor.replace(/^\d+\.[^.]+\.?/, '') || actor})`;
   return type === 'xstate.init' ? 'start' : type.replace(/^xstate\./, '');
 }
+
+/** Says which event led to a state: `after open`. A timer's name already has that form. */
+export const afterEvent = (name: string): string =>
+  eventName(name).replace(/^(?:after )?/, 'after ');
 
 /**
  * Returns the text of a log row. For a crash in an older recording, it extracts the error message.

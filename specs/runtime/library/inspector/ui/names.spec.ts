@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import {
+  afterEvent,
   ago,
   clock,
   counted,
@@ -100,5 +101,15 @@ describe('names', () => {
 
   it('pluralizes counts', () => {
     expect([0, 1, 2].map((count) => counted(count, 'row'))).toEqual(['0 rows', '1 row', '2 rows']);
+  });
+});
+
+describe('afterEvent', () => {
+  it('says "after" once, and gives the exact delay', () => {
+    expect(['open', 'after 1500 ms', 'xstate.after.1500.door.open'].map(afterEvent)).toEqual([
+      'after open',
+      'after 1500 ms',
+      'after 1500 ms',
+    ]);
   });
 });
