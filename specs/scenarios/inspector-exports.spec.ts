@@ -15,6 +15,7 @@ import { flowToMermaid } from '../../runtime/library/inspector/ui/flows/flow-dia
 import { openPage } from '../support/browser.ts';
 import { chartFamilies } from '../support/chart-pairs.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 
 const NAMES = [
   [
@@ -176,7 +177,9 @@ describe('exports', needs('chromium'), () => {
   });
 
   it('Mermaid reads a machine with each fact, and draws histories and reentry', async () => {
-    const machines = [...chartFamilies(1)].flatMap((family) => family.machines);
+    const machines = [...chartFamilies(1)].flatMap(({ machines: all }) =>
+      repetitions(all.slice(-1), all),
+    );
     await page.evaluate(
       (sources) => Promise.all(sources.map((text) => globalThis.mermaid.parse(text))),
       machines.map((machine) => mermaidOf(detailedChartOf(machine))),

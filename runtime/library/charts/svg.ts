@@ -15,7 +15,7 @@ import {
   xmlText,
 } from './geometry.ts';
 import type { Box, Layout, PlacedEdge, PlacedLine, PlacedState } from './geometry.ts';
-import { PADDING, TITLE } from './layout/text.ts';
+import { TITLE, titleLeft } from './layout/text.ts';
 
 const STYLE = `
 svg { --ink: #17202b; --soft: #5b6775; --line: #93a0b0; --box: #fff; --group: #f5f8fc; --bad: #b3261e;
@@ -68,7 +68,7 @@ function stateMarkup({ state, title, isInitial, ...box }: PlacedState): string[]
     `<g class="${classes}" data-state="${escaped(state.id)}">`,
     state.history ? `${rect(box, r)}<circle cx="${cx}" cy="${cy}" r="${r}"/>` : rect(box),
     ...(state.type === 'final' ? [rect(inset(box))] : []),
-    `<text class="key" x="${fixed(box.x + PADDING)}" y="${fixed(box.y + TITLE.height - 2)}">${escaped(title)}</text>`,
+    `<text class="key" x="${fixed(box.x + titleLeft(state))}" y="${fixed(box.y + TITLE.height - 2)}">${escaped(title)}</text>`,
     ...textsOf(box),
     '</g>',
     ...(isInitial ? [`<circle class="dot" cx="${dot.cx}" cy="${dot.cy}" r="${dot.r}"/>`] : []),

@@ -6,7 +6,7 @@ import { fillOf, fittedLayout } from './layout.ts';
 import { lineagesOf, transitionsIn, type Lineages } from './plan.ts';
 
 /** The shares of the room that an excerpt aims to fill, until one fits. */
-const FILLS = [0.74, 0.56, 0.35, 0];
+const FILLS = [0.62, 0.5, 0.35, 0];
 /** More states are readable on no screen. */
 const STATES_MAX = 60;
 

@@ -15,11 +15,14 @@ export type Detail = 'full' | 'roomy' | 'tight' | 'brief';
 /** Character width and line height, in SVG user units. */
 export const TITLE = { width: 7.3, height: 18 } as const;
 const NOTE = { width: 6.1, height: 12 } as const;
-export const PADDING = 8;
+const PADDING = 8;
 /** A longer line is wrapped before its guard or target. */
 const WRAP_AT = 30;
 /** A part that is still longer is truncated. The page shows all of it in a tooltip. */
 const CHARACTERS_MAX = 44;
+
+/** The names of an invocation's computed inputs say little, so only a tooltip and a full chart have them. */
+const COMPUTED_INPUT = /\(input [^:()]*\)/g;
 
 export const cut = (text: string, detail?: Detail): string =>
   text.length > CHARACTERS_MAX && detail !== 'full'
@@ -111,10 +114,16 @@ export function notesOf(state: ChartState, listed: readonly ChartTransition[], d
       .filter(Boolean)
       .map(indented)
       .map((line): Line => ({ ...line, kind: 'description' })),
-    ...rows.flatMap((row) => wrap(row, detail).map(indented)),
+    ...rows.flatMap((row) =>
+      wrap(detail === 'full' ? row : row.replace(COMPUTED_INPUT, ''), detail).map(indented),
+    ),
     ...listed.flatMap((one) => linesOf(one, detail, endingOf(one))),
   ];
 }
+
+/** Where a state's title starts. `H*` moves to the middle of its circle. */
+export const titleLeft = ({ history }: ChartState): number =>
+  PADDING - (history === 'deep' ? 3 : 0);
 
 const widthOf = (lines: readonly Line[]): number =>
   Math.ceil(Math.max(0, ...lines.map(({ text }) => columnsOf(text))) * NOTE.width);

@@ -1,10 +1,10 @@
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { ComponentChildren } from 'preact';
-import type { Chart, ChartState } from '../../../../charts/chart.ts';
+import { rowsOf, statesOf, type Chart, type ChartState } from '../../../../charts/chart.ts';
 import { READABLE, scaleIn, type Layout, type Size } from '../../../../charts/geometry.ts';
 import { excerptOf } from '../../../../charts/layout/excerpt.ts';
 import { focusOf } from '../../../../charts/layout/focus.ts';
-import { layoutIn } from '../../../../charts/layout/layout.ts';
+import { layoutIn, pictureOf } from '../../../../charts/layout/layout.ts';
 import { boundsOf } from '../../../../charts/layout/place.ts';
 import { lineagesOf } from '../../../../charts/layout/plan.ts';
 import { labelOf } from '../../../../charts/layout/text.ts';
@@ -16,7 +16,7 @@ import { ChartPicture, type ChartLight } from './chart-picture.tsx';
 import { Exports } from './exports.tsx';
 import { Overview, overviewHeight } from './overview.tsx';
 
-const LARGEST = 1.3;
+const LARGEST = 1.6;
 /** The padding of `.sheet`. */
 const MARGIN = 13;
 /** A layout can take half a second, so it waits until a resize pauses. */
@@ -54,6 +54,9 @@ function entered({ root }: Chart, id: string): string[] {
   const lineage = lineagesOf(root).get(id) ?? [root];
   return [...lineage.slice(0, -1).map((one) => one.id), ...lineage.slice(-1).flatMap(below)];
 }
+
+const hasActions = (state: ChartState): boolean =>
+  rowsOf(state).length > 0 || state.transitions.some(({ actions }) => actions.length > 0);
 
 function useSize(element: Box): Size | undefined {
   const [size, setSize] = useState<Size>();
@@ -129,6 +132,8 @@ function Frame({ drawn, light, children, isPast = false }: FrameProps) {
     [drawn.chart, coverage && [...coverage].join()],
   );
   const [wantsFocus, setWantsFocus] = useState<boolean>();
+  /** Shows the layout of an exported picture, whatever its size. */
+  const [wantsAll, setWantsAll] = useState(false);
   /** A state that was clicked. The focus returns to the active states when they change. */
   const [chosen, setChosen] = useState<string>();
   useEffect(() => setChosen(undefined), [active.join('\n')]);
@@ -136,15 +141,19 @@ function Frame({ drawn, light, children, isPast = false }: FrameProps) {
   const followsActive = chosen === undefined ? active.length > 0 : active.includes(chosen);
   const centre = followsActive ? [...active] : entered(chart, chosen ?? '');
   // Coverage is about every transition, so it opens on the full chart.
-  const view = useView(
+  const fitted = useView(
     chart,
     useSize(stage),
     centre,
     chosen !== undefined,
     wantsFocus ?? (coverage && false),
   );
-  const show = (focus: boolean, id?: string): void => {
+  const complete = useMemo(() => (wantsAll ? pictureOf(chart) : undefined), [chart, wantsAll]);
+  const view = fitted && complete ? { ...fitted, layout: complete } : fitted;
+  const hidesActions = view?.layout.isBrief && statesOf(chart.root).some(hasActions);
+  const show = (focus: boolean | undefined, id?: string, all = false): void => {
     zoom.value = null;
+    setWantsAll(all);
     setWantsFocus(focus);
     setChosen(id);
   };
@@ -183,6 +192,16 @@ function Frame({ drawn, light, children, isPast = false }: FrameProps) {
       </div>
       <div class="over">{children}</div>
       <div class="zoom" role="group" aria-label="Zoom">
+        {(hidesActions || wantsAll) && (
+          <button
+            type="button"
+            class="omitted"
+            title="The chart fits only without its actions, invocations and tags"
+            onClick={() => show(wantsAll ? undefined : false, undefined, !wantsAll)}
+          >
+            {wantsAll ? 'Hide actions' : 'Show actions'}
+          </button>
+        )}
         <div class="tabs" role="group" aria-label="Level of detail">
           <button
             type="button"
@@ -206,13 +225,7 @@ function Frame({ drawn, light, children, isPast = false }: FrameProps) {
           {Math.round(scale * 100)} %
         </button>
         <IconButton icon="plus" name="Zoom in" onClick={() => zoomBy(1.25)} />
-        <IconButton
-          icon="fit"
-
-          name="Fit to view"
-
-          onClick={() => (zoom.value = fitting)}
-        />
+        <IconButton icon="fit" name="Fit to view" onClick={() => (zoom.value = fitting)} />
         <IconButton
           icon={isMaximised.value ? 'cross' : 'expand'}
           name={isMaximised.value ? 'Show the other panes (f)' : 'Fill the window (f)'}

@@ -12,7 +12,7 @@ import {
   type PlacedState,
 } from '../../../../charts/geometry.ts';
 import { notesOf } from '../../../../charts/mermaid.ts';
-import { PADDING, TITLE } from '../../../../charts/layout/text.ts';
+import { TITLE, titleLeft } from '../../../../charts/layout/text.ts';
 
 /** The highlights and counts drawn on top of a statechart. */
 export interface ChartLight {
@@ -265,7 +265,7 @@ function StateShape({ placed, button, children }: ShapeProps) {
       {state.type === 'final' && <rect class="inner" {...inset(placed)} rx={4.5} />}
       <g {...button} aria-label={button && `Focus on ${title}`}>
         {children && <title>{children}</title>}
-        <text class="key" x={x + PADDING} y={y + TITLE.height - 2}>
+        <text class="key" x={x + titleLeft(state)} y={y + TITLE.height - 2}>
           {title}
         </text>
       </g>
