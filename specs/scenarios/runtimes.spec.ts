@@ -365,7 +365,7 @@ describe('mycelium-actors', registry, () => {
         'mycelium-actors',
         'inspect listen --port 0 --allow-send --json'.split(' '),
       );
-      onTestFinished(() => (serving.kill(), serving.catch(() => {})));
+      onTestFinished(() => (serving.kill(), serving));
       const [printed] = await Promise.race([once(serving.stdout, 'data'), serving]);
       const { url, appsUrl } = JSON.parse(printed);
       await using inspector = await openPage(url, browser);

@@ -183,12 +183,12 @@ async function inspectorOf(
   };
 }
 
-/** Starts an inspector that shows only apps. `onNotice` is told why an app was refused. */
+/** Starts an inspector that shows only apps. `onProblem` is told why an app was refused. */
 export async function startListening(
   options: Required<Pick<InspectorOptions, 'listen' | 'allowSend'>>,
-  onNotice: (text: string) => void,
+  onProblem: (text: string) => void,
 ) {
-  const { session, server } = openInstance({ ...options, title: 'Apps', onNotice }, options);
+  const { session, server } = openInstance({ ...options, title: 'Apps', onProblem }, options);
   const { worker, port } = await server;
   worker.ref();
   const { appsUrl } = session;

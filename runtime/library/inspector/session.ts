@@ -54,7 +54,7 @@ export interface Member
 export interface Sources extends Omit<Member, 'tree'> {
   readonly tree?: Tree | undefined;
   /** Called when an app is refused or disconnected, in addition to the row in the event log. */
-  readonly onNotice?: (text: string) => void;
+  readonly onProblem?: (text: string) => void;
 }
 
 /** How often stopped actors are removed while there are no viewers. */
@@ -113,7 +113,7 @@ export class Session {
   /** Shows the apps that connect, until the session closes. Rejects with MESH_ERR_INSPECT_PORT. */
   async listen(options: ListenOptions): Promise<void> {
     const { listenForApps } = await import('./apps/listen.ts');
-    this.#listener = await listenForApps(this, options, this.#sources.onNotice);
+    this.#listener = await listenForApps(this, options, this.#sources.onProblem);
     if (this.#closing) this.#listener.close();
   }
 

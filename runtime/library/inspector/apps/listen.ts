@@ -11,15 +11,14 @@ import { isAllowedHost } from '../../../system/allowed-hosts.ts';
 import { inspectError } from '../errors.ts';
 import type { InspectorOptions } from '../inspector.types.ts';
 import { write } from '../server/websocket-router.ts';
-import type { Session } from '../session.ts';
 import { AppSource } from './app-source.ts';
 import { framesSchema } from './frames.schema.ts';
 import { ACTORS_MAX, APPS_PORT, LOOPBACK, type AppFrame, type Omission } from './frames.types.ts';
 
 const APPS_MAX = 64;
 const MESSAGE_BYTES_MAX = 4 * 1024 * 1024;
-/** An app retries every two seconds, so each notice is given once. */
-const NOTICES_MAX = 100;
+/** An app retries every two seconds, so each problem is reported once. */
+const PROBLEMS_MAX = 100;
 
 const OMISSIONS: Readonly<Record<Omission, string>> = {
   limit: `it runs more than ${ACTORS_MAX}, or they are nested too deeply`,
@@ -27,21 +26,30 @@ const OMISSIONS: Readonly<Record<Omission, string>> = {
 };
 
 export type ListenOptions = Exclude<InspectorOptions['listen'], boolean | undefined>;
+
+/** The page that shows the apps. */
+interface Session {
+  /** Returns the app's name on the page. */
+  addApp(source: AppSource, allowSend: boolean): string;
+  removeApp(name: string): void;
+  audit(path: string, text: string): void;
+}
+
 type Notify = (text: string) => void;
 
 /** Adds the apps that connect to the session. Resolves to a function that stops listening. */
 export async function listenForApps(
   session: Session,
   { port = APPS_PORT, origins = [] }: ListenOptions,
-  onNotice?: Notify,
+  onProblem?: Notify,
 ): Promise<{ readonly url: string; close(): void }> {
   const allowed = [origins].flat().map((origin) => URL.parse(origin)?.origin ?? origin);
-  const noticed = new Set<string>();
+  const reported = new Set<string>();
   const notify: Notify = (text) => {
-    if (noticed.has(text) || noticed.size >= NOTICES_MAX) return;
-    noticed.add(text);
+    if (reported.has(text) || reported.size >= PROBLEMS_MAX) return;
+    reported.add(text);
     session.audit('', text);
-    onNotice?.(text);
+    onProblem?.(text);
   };
 
   const server = createServer((_, response) =>

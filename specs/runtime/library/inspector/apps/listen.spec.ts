@@ -38,9 +38,9 @@ describe('listenForApps', () => {
     for (const [headers, status] of answers)
       expect([headers, await upgrade(at.port, headers)]).toEqual([headers, status]);
 
-    const notices = (await at.log()).map(({ text }) => text).join('\n');
-    expect(notices).toContain('"https://shop.test.example"');
-    expect(notices).toContain('host "rebound.example"');
+    const problems = (await at.log()).map(({ text }) => text).join('\n');
+    expect(problems).toContain('"https://shop.test.example"');
+    expect(problems).toContain('host "rebound.example"');
   });
 
   it("keeps an app's actors apart from a tree of the same name, and ends them when it leaves", async () => {
