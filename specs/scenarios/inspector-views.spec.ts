@@ -50,6 +50,10 @@ describe("the inspector's views in Chromium", needs('chromium'), () => {
     await state('ready.steady').waitFor();
     expect(await at.page.locator('svg.chart.focus').count()).toBe(1);
     expect(await faultsOf(at.page)).toEqual([]);
+    const actions = at.page.locator('svg.chart text', { hasText: 'entry /' });
+    expect(await actions.count()).toBe(0);
+    await button(at.page, 'Show actions').click();
+    await actions.first().waitFor();
     await button(at.page, 'Full chart').click();
     await state('launching.probing').waitFor();
     await at.page.getByText('mesh.stop', { exact: true }).hover();

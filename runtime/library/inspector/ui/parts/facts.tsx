@@ -19,6 +19,7 @@ import {
   ui,
 } from '../store.ts';
 import {
+  afterEvent,
   ago,
   clock,
   counted,
@@ -129,7 +130,7 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
         <>
           <dt>time</dt>
           <dd class="mono">
-            {clock(pastStep.atMs)} after {pastStep.name ?? eventName(pastStep.event)}
+            {clock(pastStep.atMs)} {afterEvent(pastStep.name ?? pastStep.event)}
           </dd>
         </>
       )}

@@ -9,7 +9,7 @@ import {
   step,
   steps,
 } from '../store.ts';
-import { clock, counted, eventName } from '../names.ts';
+import { afterEvent, clock, counted, eventName } from '../names.ts';
 import type { Step } from '../wire.types.ts';
 import { Icon, IconButton } from './icon.tsx';
 import { goToStep } from './keys.tsx';
@@ -17,7 +17,7 @@ import { goToStep } from './keys.tsx';
 /** The banner shown over a statechart that displays a past state. */
 export const PastBanner = ({ at }: { readonly at: Step }) => (
   <p class="then">
-    <b>Not live.</b> Showing the state at {clock(at.atMs)}, after {at.name ?? eventName(at.event)}.{' '}
+    <b>Not live.</b> Showing the state at {clock(at.atMs)}, {afterEvent(at.name ?? at.event)}.{' '}
     <button type="button" class="link" onClick={() => go({ at: null })}>
       {recording.value
         ? 'Go to the end'
@@ -95,7 +95,7 @@ function ActorScrubber() {
     <Slider
       index={index}
       count={count}
-      description={at ? `after ${at.event}` : 'now'}
+      description={at ? afterEvent(at.name ?? at.event) : 'now'}
       onSeek={goToStep}
       isNow={at === undefined}
       endName={isPauseWanted.value ? 'paused' : 'now'}

@@ -1,6 +1,6 @@
 /** What a stored actor waits for, and the replay of its event log. */
 import { useErrorBoundary, useMemo, useState } from 'preact/hooks';
-import { ago, counted, due, eventName } from '../../names.ts';
+import { afterEvent, ago, counted, due, eventName } from '../../names.ts';
 import { now, type DrawnChart } from '../../store.ts';
 import type { LoggedLine, StoredActorView } from '../../views.types.ts';
 import { ChartFrame } from '../chart/chart-frame.tsx';
@@ -73,7 +73,7 @@ export function LogReplay({ log, chart, hasOlderLog, onPage }: ReplayProps) {
       <Slider
         index={index}
         count={log.length}
-        description={`after ${event}`}
+        description={afterEvent(event)}
         onSeek={(at) => setSeq(log[at]?.seq)}
         isNow={index === log.length - 1}
         endName="newest"
