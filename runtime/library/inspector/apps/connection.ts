@@ -3,6 +3,7 @@ import type { Socket } from 'node:net';
 import type { AppFrame, InspectorFrame } from './frames.types.ts';
 
 const RETRY_MS = 2_000;
+const POLL_MS = 10;
 /** The socket is given up after this many periods of `RETRY_MS` in which it neither opens nor sends. */
 const STALLS_MAX = 2;
 /** Past these limits, the frames are dropped, and the inspector gets the present states later. */
@@ -17,6 +18,10 @@ const { setTimeout } = globalThis;
 function later(run: () => void): void {
   const timer: { unref?: () => unknown } = setTimeout(run, RETRY_MS);
   timer.unref?.();
+}
+
+interface VitestWorker {
+  onCleanup?(wait: () => Promise<void>): void;
 }
 
 export interface Peer {
@@ -41,6 +46,9 @@ export class Connection {
   constructor(url: string, peer: Peer) {
     this.#url = url;
     this.#peer = peer;
+    // Vitest kills its worker after the last test, often before the socket has opened.
+    const vitest: VitestWorker | undefined = Reflect.get(globalThis, '__vitest_worker__');
+    vitest?.onCleanup?.(() => this.#untilSent());
   }
 
   get isRecording(): boolean {
@@ -71,6 +79,13 @@ export class Connection {
     this.#write();
     // Where a socket cannot be unreferenced, as in Deno and Bun, it would keep the program running.
     if (!this.#tcp && !('document' in globalThis) && !this.#peer.hasActors()) this.#drop();
+  }
+
+  async #untilSent(): Promise<void> {
+    const isSending = (socket = this.#socket): boolean =>
+      socket !== undefined && (socket.readyState !== WebSocket.OPEN || socket.bufferedAmount > 0);
+    for (let waitedMs = 0; waitedMs < RETRY_MS && isSending(); waitedMs += POLL_MS)
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 
   #begin(): void {
