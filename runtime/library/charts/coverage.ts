@@ -45,7 +45,7 @@ export interface Coverage {
   }[];
 }
 
-type SavedCoverage = z.infer<typeof schema>;
+type SavedCoverage = Coverage & { readonly definition?: string | undefined };
 
 /** Maximum files read from a folder. A project has one per machine. */
 const FILES_MAX = 500;

@@ -5,6 +5,8 @@ import { execa } from 'execa';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { bearer, sessionOf } from '../../support/inspector/session.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
+import { minimalEnv } from '../../support/run-folder.ts';
+import { put, scratch } from '../../support/scratch.ts';
 import { eventually } from '../../support/until.ts';
 
 const source = (path: string): URL => new URL(`../../../runtime/${path}`, import.meta.url);
@@ -71,6 +73,30 @@ describe('inspect listen', () => {
 
     app.stdin.end();
     expect(await app).toMatchObject({ exitCode: 0, stderr: '' });
+  });
+
+  it('shows the actors of a Vitest file that ends at once, on a fake clock', async () => {
+    const inspector = await listen(await freePort());
+    using folder = scratch();
+    put(folder.path, {
+      'door.test.js': `import { connectInspector } from '${source('library/live/client.ts').pathname}';
+      import { createActor, createMachine } from '${import.meta.resolve('xstate')}';
+      it('closes', () => {
+        vi.useFakeTimers();
+        const door = createMachine({ id: 'door', initial: 'open', states: { open: { after: { 5000: 'shut' } }, shut: {} } });
+        createActor(door, { inspect: connectInspector({ url: '${inspector.appsUrl}' }) }).start();
+        vi.runAllTimers();
+      });`,
+    });
+    const vitest = new URL('../../../node_modules/vitest/vitest.mjs', import.meta.url).pathname;
+    await execa(process.execPath, [vitest, 'run', '--globals'], {
+      cwd: folder.path,
+      env: minimalEnv(),
+      extendEnv: false,
+    });
+    await eventually(async () =>
+      expect((await inspector.read('/api/actors/app/door')).active).toEqual(['shut']),
+    );
   });
 
   it('does not hold up a program while it is suspended', async () => {

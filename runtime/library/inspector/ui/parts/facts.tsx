@@ -58,6 +58,17 @@ function Path({ path }: { readonly path: string }) {
 const maySend = (): boolean =>
   canSend.value && (sendsTo.value?.includes(route.value.subject?.split('/')[0] ?? '') ?? true);
 
+const isInApp = (): boolean =>
+  actors.value.get(route.value.subject?.split('/')[0] ?? '')?.kind === 'app';
+
+/** What a read-only page needs in order to send to the selected actor. */
+function sendOption(): string {
+  if (isInApp() && canSend.value) return 'connectInspector({ allowSend: true })';
+  if (isInApp() && !actors.value.values().some(({ kind }) => kind === 'supervisor'))
+    return 'inspect listen --allow-send';
+  return (hasMesh.value && ui.value.allowSendCommand) || 'inspect: { allowSend: true }';
+}
+
 function Possible({ one }: { readonly one: Accepted }) {
   const { event, isEnabled, guard, isUnchecked } = one;
   const verdict = isEnabled ? 'depends on the event data' : 'is false';
@@ -98,10 +109,14 @@ function Restarts({ shown, own }: { readonly shown: ActorDetails; readonly own: 
   ].filter((link) => link !== false);
   return (
     <>
-      <dt>restarts</dt>
-      <dd class={own + below > 0 ? 'hot' : ''} data-count="restarts">
-        {below === 0 ? own : `${own > 0 ? `${own}, and ` : ''}${below} among its children`}
-      </dd>
+      {!isInApp() && (
+        <>
+          <dt>restarts</dt>
+          <dd class={own + below > 0 ? 'hot' : ''} data-count="restarts">
+            {below === 0 ? own : `${own > 0 ? `${own}, and ` : ''}${below} among its children`}
+          </dd>
+        </>
+      )}
       {links.map(([to, name]) => (
         <>
           <dt>{name === 'current' ? 'now' : 'before'}</dt>
@@ -272,11 +287,7 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
             </ul>
             {!maySend() && recording.value === null && (
               <p class="fine">
-                The inspector is read-only. Use{' '}
-                <code>
-                  {hasMesh.value ? ui.value.allowSendCommand : 'inspect: { allowSend: true }'}
-                </code>{' '}
-                to send events.
+                The inspector is read-only. Use <code>{sendOption()}</code> to send events.
               </p>
             )}
           </>

@@ -96,7 +96,11 @@ export function Internals() {
 }
 
 function tally(): string {
-  if (!filterTest.value) return counted(shownActors.value.size, 'actor');
+  if (!filterTest.value)
+    return counted(
+      [...shownActors.value.values()].filter(({ kind }) => kind !== 'app').length,
+      'actor',
+    );
   const all = [...treeActors.value.values()].filter(({ path }) => !isEndedGroup(path));
   return `${all.filter(filterTest.value).length} of ${all.length}`;
 }

@@ -96,7 +96,7 @@ describe('connectInspector', () => {
       ['charged', ['paying|charged|0'], undefined],
     ]);
     expect((await at.rows('shop')).map(({ path, kind, state }) => [path, kind, state])).toEqual([
-      ['shop', 'app', ''],
+      ['shop', 'app', 'connected app'],
       ['shop/cart', 'worker', 'paid'],
       ['shop/cart/till', 'own', 'idle'],
     ]);
