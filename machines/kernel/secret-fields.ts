@@ -9,7 +9,7 @@ export const SECRET_NAME = new RegExp(
 
 /** Whether any field of an event with this name may be a secret. In such a name, `share` is a verb. */
 export const isSecretEvent = (name: string): boolean =>
-  SECRET_NAME.test(name.replaceAll(/(key.?)?share/gi, (all, key) => (key ? all : ' ')));
+  SECRET_NAME.test(name.replaceAll(/(?<!key.?)share/gi, ' '));
 
 /**
  * Process arguments, environments and output are hidden entirely, because any value could be a

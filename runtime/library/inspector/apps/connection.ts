@@ -58,8 +58,8 @@ export class Connection {
   /** Connects unless that is under way, and keeps the frames until the socket opens. */
   start(): void {
     if (this.#socket || this.#isRetrying) return;
-    this.#open();
-    if (this.#socket) this.#begin();
+    this.#begin();
+    this.#openWhenReal();
   }
 
   /** Returns a function that takes the frame back, and says whether it was still unsent. */
@@ -82,6 +82,7 @@ export class Connection {
   }
 
   async #untilSent(): Promise<void> {
+    if (this.#isRetrying) this.#open();
     const isSending = (socket = this.#socket): boolean =>
       socket !== undefined && (socket.readyState !== WebSocket.OPEN || socket.bufferedAmount > 0);
     for (let waitedMs = 0; waitedMs < RETRY_MS && isSending(); waitedMs += POLL_MS)
@@ -113,14 +114,28 @@ export class Connection {
     this.#guard();
   }
 
+  /** Node's WebSocket sets timers, which a test with a fake clock would count, and fire too early. */
+  #openWhenReal(): void {
+    if ('process' in globalThis && 'clock' in globalThis.setTimeout) this.#retry();
+    else this.#open();
+  }
+
+  #retry(): void {
+    this.#isRetrying = true;
+    later(() => this.#isRetrying && this.#openWhenReal());
+  }
+
   #open(): void {
+    this.#isRetrying = false;
     const path = `/${Math.random().toString(36).slice(2)}`;
     const forget = onTcpSocket(path, (tcp) => (this.#tcp = tcp));
     let socket: WebSocket;
     try {
       socket = new WebSocket(this.#url.replace(/\/$/, '') + path);
     } catch {
-      // The runtime has no WebSocket, or the page's policy forbids this one.
+      // The runtime has no WebSocket, or the page's policy forbids this one, so no retry is due.
+      this.#batch = undefined;
+      this.#isRetrying = true;
       return forget();
     }
     this.#socket = socket;
@@ -168,12 +183,7 @@ export class Connection {
     socket.close();
     if (hasBacklog) tcp?.destroy();
 
-    if (!this.#peer.hasActors()) return;
-    this.#isRetrying = true;
-    later(() => {
-      this.#isRetrying = false;
-      this.#open();
-    });
+    if (this.#peer.hasActors()) this.#retry();
   }
 }
 

@@ -113,7 +113,7 @@ export function rowOf(actor: Actor): ActorRow {
     parent: parentOf(path),
     kind,
     machine: chart?.key ?? null,
-    state: snapshot ? stateOf(snapshot) : (actor.state ?? (kind === 'app' ? 'connected app' : '')),
+    state: snapshot ? stateOf(snapshot) : (actor.state ?? (kind === 'app' ? 'connected' : '')),
     status,
     restarts,
     events,

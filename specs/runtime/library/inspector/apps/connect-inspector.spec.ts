@@ -96,7 +96,7 @@ describe('connectInspector', () => {
       ['charged', ['paying|charged|0'], undefined],
     ]);
     expect((await at.rows('shop')).map(({ path, kind, state }) => [path, kind, state])).toEqual([
-      ['shop', 'app', 'connected app'],
+      ['shop', 'app', 'connected'],
       ['shop/cart', 'worker', 'paid'],
       ['shop/cart/till', 'own', 'idle'],
     ]);
@@ -301,7 +301,7 @@ describe('connectInspector', () => {
   it('sets no timer on a fake clock, and adds no app when it is called again', () => {
     vi.useFakeTimers();
     onTestFinished(() => void vi.useRealTimers());
-    const options = { url: 'ws://127.0.0.1:9', name: 'tests' };
+    const options = { url: at.url, name: 'tests' };
     start(till, connectInspector(options));
     expect(vi.getTimerCount()).toBe(0);
     expect(connectInspector({ ...options })).toBe(connectInspector(options));
