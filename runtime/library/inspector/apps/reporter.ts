@@ -40,6 +40,9 @@ interface Tracked {
   hasTimers?: boolean;
   /** The highest number that another actor with its name has got. */
   namesakes: number;
+  parent?: Tracked | undefined;
+  /** How many of its children have started and not ended. */
+  children: number;
   /** Takes back the report of its stop. */
   unstop?: (() => boolean) | undefined;
 }
@@ -117,7 +120,7 @@ export class Reporter {
   }
 
   #track(actor: object): Tracked {
-    const one = { actor: actor as AnyActorRef, mail: [], taken: [], namesakes: 1 };
+    const one = { actor: actor as AnyActorRef, mail: [], taken: [], namesakes: 1, children: 0 };
     this.#tracked.set(actor, one);
     return one;
   }
@@ -132,6 +135,7 @@ export class Reporter {
     const { path } = one;
     if (path !== undefined && !this.#running.has(path) && one.unstop?.()) {
       this.#running.set(path, one);
+      if (one.parent) one.parent.children++;
       one.handling = RESTART;
     } else if (this.#admit(one)) {
       this.#sendStart(one);
@@ -162,6 +166,8 @@ export class Reporter {
     }
     Object.assign(one, { path, src: srcFor(actor), chart: machine && this.#charts.of(machine) });
     this.#running.set(path, one);
+    one.parent = parent;
+    if (parent) parent.children++;
     return true;
   }
 
@@ -225,8 +231,9 @@ export class Reporter {
     const failure = status === 'error' ? errorFor(error) : undefined;
     const unstop = this.#connection.send({ type: 'stop', path, error: failure });
     one.unstop = isStopped ? unstop : undefined;
-    // XState does not stop the children of a crashed machine, but nothing can reach them.
-    if (status === 'error' && one.chart)
+    if (one.parent) one.parent.children--;
+    // XState does not stop a displaced child, or those of a crashed machine. Their rows end with their parent's.
+    if (one.children > 0)
       for (const below of this.#running.keys())
         if (below.startsWith(`${path}/`)) this.#running.delete(below);
   }
