@@ -2,7 +2,7 @@
  * Streams a tree's activity to observers. Callers check `isEmpty`, or a hook that is unset without
  * observers, so an uninspected tree pays for only one comparison.
  */
-import type { EventObject, Snapshot } from 'xstate';
+import type { AnyMachineSnapshot, EventObject, Snapshot } from 'xstate';
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { guarded } from '../callbacks.ts';
 import type { Cell } from '../delivery/cell.ts';
@@ -11,8 +11,8 @@ import { stateText, type TreeNode } from '../describe.ts';
 import type { Defer } from '../ports.ts';
 import type { ExitReasonJson } from '../exit-reason.ts';
 import type { Supervisor } from '../supervisor.ts';
-import { snapshotOf } from '../xstate/internals.ts';
-import { cellOf, internals, srcOf } from '../xstate/shape.ts';
+import { processingStatusOf, snapshotOf } from '../xstate/internals.ts';
+import { RUNNING, cellOf, internals, srcOf } from '../xstate/shape.ts';
 import type {
   ActorStarted,
   ActorStopped,
@@ -200,6 +200,7 @@ export class Inspection {
     const { path, incarnation } = at;
     const failedStep = FAILED_STEPS.get(at);
     FAILED_STEPS.delete(at);
+    if (!reason && isDisplaced(at as Cell)) return;
     const entry = { type: 'actor.stopped', ...this.#next(), path, incarnation } as const;
     this.#add({ ...entry, ...(reason && { reason }), ...(failedStep && { failedStep }) });
   }
@@ -233,10 +234,13 @@ export class Inspection {
   }
 
   /** Records that an event was handled. */
-  changed(at: Inspected, event: EventObject, snapshot: Snapshot<unknown>): void {
-    const { seq, atMs } = this.#next();
+  changed(at: Cell, event: EventObject, snapshot: Snapshot<unknown>): void {
     const transitions = this.#taken.get(at);
     if (transitions !== undefined) this.#taken.set(at, undefined);
+    // If a deferred effect throws, such as a child's start, XState reports the snapshot that it has discarded.
+    const isDiscarded = snapshot.status !== 'error' && snapshotOf(at.actor)?.status === 'error';
+    if (isDiscarded && event.type !== 'xstate.init') return;
+    const { seq, atMs } = this.#next();
     this.#add(new Transition(seq, atMs, at, event, snapshot, transitions));
   }
 
@@ -263,6 +267,13 @@ export class Inspection {
   #add(entry: TreeInspection): void {
     for (const add of this.#observations) add(entry);
   }
+}
+
+/** Whether another running child has this one's ID, so that its exit does not end the actor at their path. */
+function isDisplaced({ parent, actor }: Cell): boolean {
+  const { children } = (snapshotOf(parent?.actor ?? {}) ?? {}) as Partial<AnyMachineSnapshot>;
+  const other = children?.[internals(actor).id];
+  return other !== undefined && other !== actor && processingStatusOf(other) === RUNNING;
 }
 
 /** A class, so that `state` is formatted only when it is read. */

@@ -34,6 +34,8 @@ export interface RecordedStep {
 
 export interface Actor {
   readonly path: string;
+  /** The parent's path. It is not always `parentOf(path)`, because a machine may give its child an id with a slash. */
+  parent: string | null;
   readonly kind: ActorRow['kind'];
   /** The `src` name of a spawned or invoked actor, or the label of a root. */
   src: string | undefined;
@@ -77,6 +79,7 @@ export interface Actor {
 
 export const newActor = (path: string, kind: ActorRow['kind'], sinceMs: number): Actor => ({
   path,
+  parent: parentOf(path),
   kind,
   src: undefined,
   incarnation: 0,
@@ -105,12 +108,12 @@ export const idOf = (path: string): string => path.slice(path.lastIndexOf('/') +
 
 /** Returns an actor's row in the tree. */
 export function rowOf(actor: Actor): ActorRow {
-  const { path, kind, chart, status, restarts, events, sinceMs, snapshot } = actor;
+  const { path, parent, kind, chart, status, restarts, events, sinceMs, snapshot } = actor;
   const label = labelOf(actor);
   const row = {
     path,
-    id: idOf(path),
-    parent: parentOf(path),
+    id: parent === null ? path : path.slice(parent.length + 1),
+    parent,
     kind,
     machine: chart?.key ?? null,
     state: snapshot ? stateOf(snapshot) : (actor.state ?? (kind === 'app' ? 'connected' : '')),
@@ -199,8 +202,13 @@ export class ActorTable {
     const actor = newActor(path, kind, sinceMs);
     this.#actors.set(path, actor);
     this.#gone.delete(path);
-    const owner = kind === 'own' ? this.#actors.get(parentOf(path) ?? '') : undefined;
-    if (owner) (owner.owned ??= new Set()).add(path);
+    let above = kind === 'own' ? actor.parent : null;
+    while (above !== null && !this.#actors.has(above)) above = parentOf(above);
+    const owner = this.#actors.get(above ?? '');
+    if (owner?.kind === 'own' || owner?.kind === 'worker') {
+      actor.parent = above;
+      (owner.owned ??= new Set()).add(path);
+    }
     this.changed(actor);
     return actor;
   }
@@ -385,7 +393,7 @@ export class ActorTable {
     const { path } = actor;
     this.#copyToEnded(actor);
     this.#actors.delete(path);
-    this.#actors.get(parentOf(path) ?? '')?.owned?.delete(path);
+    this.#actors.get(actor.parent ?? '')?.owned?.delete(path);
     this.#gone.add(path);
   }
 

@@ -24,8 +24,6 @@ import { crashSiteOf } from '../../threads/wire.ts';
 import {
   ActorTable,
   endedRowOf,
-  idOf,
-  parentOf,
   rowOf,
   type Actor,
   type RecordedStep,
@@ -334,7 +332,7 @@ export class Recorder {
     const { error } = failure as { readonly error?: unknown };
     const crash = crashOf(atMs, causeOf(error), error instanceof Error ? error.stack : undefined);
     this.#table.stopped(source, atMs, actor.chart ? withSite(crash, actor) : crash);
-    const parent = this.#table.get(parentOf(source) ?? '');
+    const parent = this.#table.get(actor.parent ?? '');
     if (parent) parent.failedChild = actor;
   }
 
@@ -369,7 +367,8 @@ export class Recorder {
     this.#table.take(actor, incarnation, snapshot);
     // The exits of its promises and callbacks may have been skipped.
     const { children = {} } = snapshot as Partial<AnyMachineSnapshot>;
-    for (const own of actor.owned ?? []) if (!children[idOf(own)]) this.#table.stopped(own, atMs);
+    for (const own of actor.owned ?? [])
+      if (!children[own.slice(path.length + 1)]) this.#table.stopped(own, atMs);
     if (snapshot.status === 'error') this.#failOwn(path, atMs, snapshot);
     else if (kind === 'own' && snapshot.status !== 'active') this.#table.stopped(path, atMs);
   }

@@ -79,6 +79,32 @@ describe('Recorder', () => {
     },
   );
 
+  it('blames the event that starts a child in vain, and ends a child whose id has a slash', async () => {
+    const invoke = (id) => ({ id, src: 'card', systemId: id === 'eu/7' ? undefined : 'only' });
+    const spawn = assign({ ref: ({ spawn }) => spawn('card', { id: 'new', systemId: 'only' }) });
+    const logic = setup({ actors: { card } }).createMachine({
+      invoke: [invoke('eu/7')],
+      initial: 'idle',
+      states: {
+        idle: { on: { go: { target: 'busy', actions: spawn } } },
+        busy: { invoke: invoke('other') },
+      },
+    });
+    await using at = await bank({
+      ...KINDS.plain,
+      children: [{ id: 'a', logic, restart: 'temporary' }],
+    });
+    expect(at.recorder.all().actors.at(-1)).toMatchObject({ id: 'eu/7', parent: 'bank/cards/a' });
+    await at.send({ type: 'go' });
+
+    const { actors, log } = at.recorder.all();
+    expect(log.find(({ kind }) => kind === 'crash').crash).toMatchObject({
+      event: 'go',
+      state: 'idle',
+    });
+    expect(actors.map(({ id }) => id)).toEqual(['bank', 'cards']);
+  });
+
   it('takes back the step of a child machine if its event is rejected', async () => {
     const till = createMachine({
       initial: 'shut',
