@@ -34,8 +34,9 @@ export class TreeProcess {
     this.#listener = listener;
   }
 
-  async open(spec: SupervisorSpec, storage: Storage): Promise<Tree> {
+  async open(spec: SupervisorSpec, storage: Storage, inspect?): Promise<Tree> {
     this.tree = await storage.openTree(spec, {
+      ...(inspect && { inspect }),
       clock: this.clock,
       random: {
         fraction: () => 0.5,

@@ -54,9 +54,10 @@ export class TreeSubject implements Subject {
   }
 
   async start(): Promise<void> {
+    const { watcher } = this.#world;
     try {
-      const tree = await this.#process.open(this.#spec, this.#storage);
-      if (this.#world.watcher) await this.#world.watcher.onTree(tree);
+      const tree = await this.#process.open(this.#spec, this.#storage, watcher?.inspect);
+      if (watcher?.onTree) await watcher.onTree(tree);
       await this.#startTree(tree);
     } catch (error) {
       this.onFailure(error);

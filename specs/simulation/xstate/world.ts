@@ -16,7 +16,7 @@ export interface Job extends JobControls {
 
 /** Follows a run from outside, as the inspector does. */
 export interface Watcher {
-  /** The `inspect` option of `createActor`. */
+  /** The `inspect` option of `createActor` or of the tree. */
   inspect?(seen: InspectionEvent): void;
   /** Called before a tree starts. */
   onTree?(tree: Tree): void | Promise<void>;

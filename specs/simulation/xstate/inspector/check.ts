@@ -14,7 +14,7 @@ import { RecordedPage } from './recorded-page.ts';
 import type { Viewer } from './view.ts';
 import { NAMESAKES, Witness } from './witness.ts';
 
-export interface Lie {
+interface Lie {
   readonly step: number;
   readonly fact: string;
   readonly expected: string;
@@ -66,6 +66,26 @@ async function tracesOfTree(text: string, mode: Mode, viewer: Viewer, page: Watc
   return { expected: end < 0 ? same : same.slice(0, end), actual };
 }
 
+/**
+ * Whether XState's own inspection events show the same steps in the tree as under `createActor`. If they do not,
+ * the page is right to differ. Senders are left out, because only the page has those of stored events.
+ */
+async function behavesAlike(text: string, mode: Mode, { step, fact }: Lie): Promise<boolean> {
+  const inWorld = () => new World(new Witness({ isSelected: true }));
+  const plain = (await traceInXState(text, playOptionsOf(mode), inWorld()))[step];
+  const tree = (await traceInTree(text, mode, inWorld()))[step];
+  if (plain.failure !== undefined) return plain.watched[fact] === tree.watched[fact];
+
+  // A stored actor's rejected step is not among XState's events.
+  const stepsIn = ({ watched }: Observation): string =>
+    Object.entries(watched)
+      .filter(([name, value]) => !name.startsWith('log') && !value.startsWith('crash ['))
+      .map(([name, value]) => `${name.replace(/^step \d+/, '')} ${value}`)
+      .toSorted((a, b) => a.split(')')[0].localeCompare(b.split(')')[0]))
+      .join('\n');
+  return stepsIn(plain) === stepsIn(tree);
+}
+
 /** Compares the text of a program, which declares `main` and `script`. */
 export async function comparePage(
   text: string,
@@ -88,6 +108,7 @@ export async function comparePage(
     const lie =
       failure === undefined ? lieIn(watched, shown, step) : lieInCrash(watched, shown, step);
     if (failure !== undefined && lacksCrash) break;
+    if (lie && !isApp && !(await behavesAlike(text, MODES[like], lie))) break;
     verdict = { facts: watched, steps: step + 1, lie };
     if (verdict.lie) break;
   }

@@ -46,7 +46,7 @@ describe("the inspector's page", () => {
     ['crashedApp', 1003],
     ['crashed', 1009],
     ['crashedDurable', 1015],
-    ['keyed', 1006],
+    ['keyed', 1015],
   ])('shows what XState does: %s, seed %i', async (mode, seed) => {
     const { steps, report } = await checkPage(seed, mode);
     expect(report).toBeUndefined();

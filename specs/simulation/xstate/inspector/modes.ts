@@ -12,10 +12,12 @@ import type { Viewer } from './view.ts';
  * These features make those steps differ from XState's, for a reason in `known-causes.ts`.
  */
 const AFTER_COMMIT = [...REF_SEND_FEATURES, 'callbackGreets', 'observableNow', 'throwInAction'];
+/** A stored actor may stop a child after its successor has started, and a tree has one path for both. */
+const REUSED_IDS = ['respawn', 'sharedInvokeId'];
 const ORPHANS = ['refSubscribe'];
 
 /** A refusal would end the run. */
-const STORED = [...AFTER_COMMIT, ...UNSTORABLE_VALUES];
+const STORED = [...AFTER_COMMIT, ...UNSTORABLE_VALUES, ...REUSED_IDS];
 /** A keyed actor sleeps between two attempts, and the page then reads it from the journal. */
 const SLEEPS = ['call', 'callFails'];
 

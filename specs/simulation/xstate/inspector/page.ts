@@ -10,7 +10,10 @@ import { factsOf, type ActorView, type Viewer } from './view.ts';
 
 /** Removes the supervisors, or the app, from the path of a program's actor, and the number that tells namesakes apart. */
 const ownPath = (path: string | undefined) =>
-  path?.replace(/^.*?\/(?=[ab](?:$|\/|~))/, '').replaceAll(/~\d+/g, '');
+  path
+    ?.replace(/^.*?\/(?=[ab](?:$|\/|~))/, '')
+    .replaceAll(/~\d+/g, '')
+    .replaceAll('∕', '/');
 const isOfMain = (path: string): boolean => /^a(?:$|\/)/.test(ownPath(path));
 
 /** Set if a stored actor has survived an error, or if a crash loop has evicted the first crash. */

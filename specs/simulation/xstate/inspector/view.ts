@@ -69,7 +69,8 @@ function machineFacts(
   return {
     // A supervisor calls a child that has finished `stopped`.
     status: path === 'a' && status === 'done' ? 'stopped' : status,
-    state: `${sorted(state.split(', '))} (${sorted(active)})`,
+    // A machine without states shows its status instead.
+    state: active.length === 0 ? '' : `${sorted(state.split(', '))} (${sorted(active)})`,
     context: contextText(context),
     crash: crash ? `on ${crash.event} in ${sorted(crash.state?.split(', ') ?? [])}` : '',
     ...Object.fromEntries(shownSteps.map((step, at) => [`step ${at}`, stepText(step)])),
@@ -89,7 +90,9 @@ export function factsOf(
   const running = actors.filter(({ status }) => status === 'running');
   const facts = { running: sorted(running.map(({ path }) => withoutIds(path))) };
 
-  const machines = actors.filter(({ isMachine, crash }) => isMachine && !hasFailedToStart(crash));
+  const machines = actors.filter(
+    ({ isMachine, state, crash }) => isMachine && state !== 'error' && !hasFailedToStart(crash),
+  );
   for (const [path, same] of Map.groupBy(machines, (actor) => withoutIds(actor.path))) {
     // Namesakes may end in another order than they start.
     const all = same.map((actor) => machineFacts(actor, viewer));
@@ -103,9 +106,11 @@ export function factsOf(
   // The steps show the order of a machine's events. An event without a resulting state was never handled.
   const paths = new Set(['b', ...machines.map(({ path }) => path)]);
   const fatal = new Set(machines.map(({ path, crash }) => `${path} ${crash?.event}`));
+  // A response may arrive just before or after the top machine finishes.
+  if (!running.some(({ path }) => path === 'a')) fatal.add('a response');
   const logged = events.filter(({ path, type, state }) => {
     const isOfMachine = paths.has(path) && !STATUS.test(state ?? 'active');
-    return isOfMachine && !isLifecycle(type) && !fatal.has(`${path} ${type}`);
+    return isOfMachine && !isLifecycle(type) && type !== 'hello' && !fatal.has(`${path} ${type}`);
   });
   for (const [path, rows] of Map.groupBy(logged, (row) => withoutIds(row.path)))
     facts[`log of ${path}`] = sorted(

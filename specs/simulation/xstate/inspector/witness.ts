@@ -12,10 +12,12 @@ import {
 /** XState's `_processingStatus` between an actor's start and its stop. */
 const RUNNING = 1;
 
+/** In a tree, the top machine's parent is not an actor. */
+const parentOf = ({ _parent }) => (_parent?.logic ? _parent : undefined);
 const pathOf = (actor): string =>
-  actor._parent ? `${pathOf(actor._parent)}/${actor.id}` : actor.id;
+  parentOf(actor) ? `${pathOf(parentOf(actor))}/${actor.id}` : actor.id.split('/').at(-1);
 const isRunning = (actor): boolean =>
-  actor._processingStatus === RUNNING && (!actor._parent || isRunning(actor._parent));
+  actor._processingStatus === RUNNING && (!parentOf(actor) || isRunning(parentOf(actor)));
 
 const activeIn = ({ _nodes = [] }): string[] =>
   _nodes.map(({ path }) => path.join('.')).filter(Boolean);
@@ -68,13 +70,13 @@ export class Witness implements Watcher {
   readonly inspect = ({ type, actorRef, sourceRef, event, snapshot, _transitions }): void => {
     const life = this.#lives.getOrInsertComputed(actorRef, () => new Life());
     if (type === '@xstate.event' && !isLifecycle(event.type))
-      life.waiting.push({ event, source: sourceRef && pathOf(sourceRef) });
+      life.waiting.push({ event, source: sourceRef?.logic && pathOf(sourceRef) });
     else if (type === '@xstate.microstep') life.taken.push(..._transitions.map(idOf));
     else if (type === '@xstate.snapshot') this.#addStep(actorRef, life, event, snapshot);
   };
 
   onRejected(type: string): void {
-    const [actor, life] = [...this.#lives].find(([{ id, _parent }]) => id === 'a' && !_parent);
+    const [actor, life] = [...this.#lives].find(([one]) => pathOf(one) === 'a');
     this.#addStep(actor, life, { type }, life.snapshot);
   }
 
@@ -99,7 +101,10 @@ export class Witness implements Watcher {
 
     const context = { ...snapshot.context };
     life.steps.push({ event: event.type, taken: life.taken, active: activeIn(snapshot), context });
-    Object.assign(life, { taken: [], snapshot });
+    Object.assign(life, {
+      taken: [],
+      snapshot: life.crash ? (life.snapshot ?? snapshot) : snapshot,
+    });
   }
 
   #viewOf(actor, life: Life): ActorView {
@@ -120,7 +125,7 @@ export class Witness implements Watcher {
 
   /** A child has crashed only if its error went all the way up. */
   #failureOf(actor): string {
-    const { _parent: parent } = actor;
+    const parent = parentOf(actor);
     if (!parent) return 'crashed';
     const { event } = crashOf(this.#lives.get(parent));
     const isCause =
