@@ -35,10 +35,12 @@ function detailed(state: ChartState, node: AnyStateNode): ChartState {
     };
   });
   const targets = [config.target ?? []].flat().map((path) => pathOf(path, parent));
+  // In any other state, a leftover `initial` is harmless until it is read.
+  const initialActions = node.type === 'compound' ? actionsOf(node.initial.actions) : [];
 
   return {
     ...state,
-    ...(node.initial.actions.length > 0 && { initialActions: actionsOf(node.initial.actions) }),
+    ...(initialActions.length > 0 && { initialActions }),
     ...(node.type === 'history' && { history: node.history || 'shallow' }),
     ...(node.type === 'history' && targets.length > 0 && { historyTargets: targets }),
     ...(node.output !== undefined && {

@@ -31,14 +31,33 @@ export const short = (text: string): string => (text.length > LIMITS.characters 
 
 const isRecord = (value: unknown): boolean => Object(value).constructor === Object && !!value;
 
+/**
+ * A value may come from the environment, and a chart is committed and shared. So a string is shown
+ * only if it is short or made of words, and more names hide their value than in a context.
+ */
+const isWords = (text: string): boolean =>
+  text.length <= 4 ||
+  (text.length <= LIMITS.characters && !/\p{L}\d|\d\p{L}|\d{5}|\p{L}{21}|[@=]/u.test(text));
+const MAYBE_SECRET = /key$|^auth$|dsn|webhook|signature|salt|^pass|jwt/i;
+
+/** Eight bits tell most strings apart, and are too few to guess a password from. */
+function digestOf(text: string): string {
+  let sum = 0;
+  for (const character of text) sum = (sum * 257 + (character.codePointAt(0) ?? 0)) % 251;
+  return `(text ${sum.toString(16)})`;
+}
+
 function valueOf(value: unknown, owner: string, depth: number): string {
   if (typeof value === 'function') return sourceOf(value, owner);
   if (value === SECRET || (isSecretEvent(owner) && !isHarmless(owner, value))) return SECRET;
-  if (typeof value === 'string') return JSON.stringify(withoutCredentials(value));
+  if (typeof value === 'string')
+    return isWords(value) ? JSON.stringify(withoutCredentials(value)) : digestOf(value);
   if (Object(value) !== value || value instanceof RegExp) return String(value);
   if (isRecord(value)) return `{${fieldsOf(value, owner, depth + 1).join(', ')}}`;
   // An instance, such as a database client, is not a part of the definition.
   if (!Array.isArray(value) || depth > LIMITS.depth) return UNKNOWN;
+  if (typeof value[0] === 'string' && value.length === 2 && SECRET_NAME.test(value[0]))
+    return `[${valueOf(value[0], owner, depth)}, ${SECRET}]`;
   return `[${value
     .slice(0, LIMITS.items)
     .map((item) => valueOf(item, owner, depth + 1))
@@ -60,7 +79,7 @@ export function fieldsOf(value: unknown, owner: string, depth = 0): string[] {
   return fields.map(([key, { get, value: item }]) =>
     get || typeof item === 'function'
       ? key
-      : `${key}: ${short(valueOf(redactField(key, item), owner, depth))}`,
+      : `${key}: ${short(valueOf(MAYBE_SECRET.test(key) && !isHarmless(key, item) ? SECRET : redactField(key, item), owner, depth))}`,
   );
 }
 

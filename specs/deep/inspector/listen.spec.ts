@@ -99,6 +99,18 @@ describe('inspect listen', () => {
     );
   });
 
+  it('lets the actors that a program drops be collected while no inspector runs', async () => {
+    const script = `import { setTimeout } from 'node:timers/promises';
+      import { connectInspector } from '${source('library/live/client.ts')}';
+      import { createActor, createMachine } from '${import.meta.resolve('xstate')}';
+      const inspect = connectInspector({ url: 'ws://127.0.0.1:${await freePort()}' });
+      const dropped = new WeakRef(createActor(createMachine({}), { inspect }).start());
+      for (let tries = 0; tries < 300 && dropped.deref(); tries++) await setTimeout(100), gc();
+      console.log(dropped.deref() === undefined);`;
+    const { stdout } = await spawned(['--expose-gc', '--input-type=module', '--eval', script]);
+    expect(stdout).toBe('true');
+  });
+
   it('does not hold up a program while it is suspended', async () => {
     const port = await freePort();
     const inspector = await listen(port);

@@ -14,9 +14,9 @@ export const placeholdersOf = new WeakMap<AnyStateMachine, ReadonlySet<string>>(
 
 /** The version of XState that made a machine. It checks the shape, because a project may have several copies. */
 export function majorOf(value: unknown): string | undefined {
-  const { idMap, root, __xstatenode: isMarked } = Object(value);
+  const { idMap, root, transition, __xstatenode: isMarked } = Object(value);
   if (typeof idMap !== 'object') return undefined;
-  if (isMarked !== true) return '6';
+  if (isMarked !== true) return typeof transition === 'function' ? '6' : undefined;
   return typeof root?.states === 'object' ? '5' : '4';
 }
 

@@ -15,8 +15,8 @@ const BATCH_CHARS_MAX = 256 * 1024;
 // A test's fake timers must not see these timers.
 const { setTimeout } = globalThis;
 
-function later(run: () => void): void {
-  const timer: { unref?: () => unknown } = setTimeout(run, RETRY_MS);
+export function later(run: () => void, delayMs = RETRY_MS): void {
+  const timer: { unref?: () => unknown } = setTimeout(run, delayMs);
   timer.unref?.();
 }
 
@@ -27,6 +27,8 @@ interface VitestWorker {
 export interface Peer {
   /** Sends everything that a new connection must know. */
   introduce(): void;
+  /** Called when nobody gets the frames any more. */
+  forget(): void;
   receive(frame: InspectorFrame): void;
   hasActors(): boolean;
 }
@@ -183,6 +185,7 @@ export class Connection {
     socket.close();
     if (hasBacklog) tcp?.destroy();
 
+    this.#peer.forget();
     if (this.#peer.hasActors()) this.#retry();
   }
 }

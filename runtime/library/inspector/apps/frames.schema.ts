@@ -4,11 +4,11 @@ import { chartSchema } from '../recording/line.schema.ts';
 import type { Json } from '../ui/wire.types.ts';
 import { PATH_LENGTH_MAX, type AppFrame } from './frames.types.ts';
 
-const TEXT = z.string().max(4_096);
+const TEXT = z.string().transform((text) => text.slice(0, 4_096));
 const TEXTS = z.array(TEXT).max(10_000);
 const path = z.string().min(1).max(PATH_LENGTH_MAX);
 const json = z.custom<Json>().optional();
-const stateValue: z.ZodType = z.lazy(() => z.union([TEXT, z.record(TEXT, stateValue)]));
+const stateValue: z.ZodType = z.lazy(() => z.union([TEXT, z.record(z.string(), stateValue)]));
 
 export const framesSchema: z.ZodType<AppFrame[]> = z.array(
   z.discriminatedUnion('type', [

@@ -1,19 +1,22 @@
 /** Reads an actor's data in the app, and bounds and redacts it before it leaves. */
-import type { AnyActorRef } from 'xstate';
+import type { AnyActorRef, AnyMachineSnapshot } from 'xstate';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import { scheduledEventsOf } from '../../../../supervisor/xstate/internals.ts';
-import { shown } from '../recorder/redact.ts';
+import { SECRET, withoutCredentials } from '../../../../machines/kernel/secrets.ts';
+import { scheduledEventsOf, snapshotOf } from '../../../../supervisor/xstate/internals.ts';
+import { machineOfSnapshot } from '../recorder/chart-registry.ts';
+import { isHiddenField, shown, shownOutput } from '../recorder/redact.ts';
 import type { Json } from '../ui/wire.types.ts';
 
 /** With its event and the rest of its step, a context stays under 10 kB. */
 const CONTEXT_BYTES_MAX = 8_000;
+const OUTPUT_CHARS = 4_000;
 const TIMERS_MAX = 20;
 const FRAMES_MAX = 30;
 
 const bytesIn = (text: string): number => text.length + 2 * text.replace(/[ -~]+/g, '').length;
 
 /** The budget of `shown` is an estimate, so it is halved until the result fits. */
-export function contextFor(context: unknown): { json: Json; text: string } {
+function contextFor(context: unknown): { json: Json; text: string } {
   for (let budget = CONTEXT_BYTES_MAX * 0.7; ; budget = Math.floor(budget / 2)) {
     const json = shown(context ?? null, budget);
     const text = JSON.stringify(json);
@@ -24,6 +27,23 @@ export function contextFor(context: unknown): { json: Json; text: string } {
 /** The name under which a machine spawned or invoked an actor. */
 export const srcFor = ({ src }: AnyActorRef): string | undefined =>
   typeof src === 'string' && !src.startsWith('xstate.') ? src : undefined;
+
+export function stateFor(actor: AnyActorRef) {
+  const snapshot = snapshotOf(actor) as AnyMachineSnapshot;
+  const { status, value, tags, context, output } = snapshot;
+  const isMachine = machineOfSnapshot(snapshot) !== undefined;
+  const name = `${srcFor(actor)} ${actor.id}`;
+  // The context of a reducer or an observable is its result.
+  const { json, text } = contextFor(!isMachine && isHiddenField(name, context) ? SECRET : context);
+  return {
+    status,
+    value: isMachine ? value : undefined,
+    tags: isMachine ? [...tags] : [],
+    context: json,
+    contextText: text,
+    output: output === undefined ? undefined : shownOutput(name, output, OUTPUT_CHARS),
+  };
+}
 
 /** V8 writes a frame as `at pay (URL:1:2)`, and Firefox and Safari as `pay@URL:1:2`. */
 const FRAME = /^\s+at (.+)$|^([^@]*)@(.+:\d+:\d+)$/;
@@ -37,7 +57,7 @@ export function errorFor(error: unknown): { message: string; frames: string[] } 
     return whole ?? (name ? `${name} (${place})` : place) ?? [];
   });
   return {
-    message: shown(message) as string,
+    message: shown(withoutCredentials(message.slice(0, OUTPUT_CHARS))) as string,
     frames: shown(frames.slice(0, FRAMES_MAX)) as string[],
   };
 }

@@ -331,6 +331,9 @@ export class ActorTable {
       if (isApp && !actor.hasExited) actor.status = 'disconnected';
       this.#remove(actor);
     }
+    if (!isApp) return;
+    const left = () => [...this.all(), ...this.ended.all().map(([, actor]) => actor)];
+    this.charts.makeRoom(() => new Set(left().map(({ chart }) => chart)));
   }
 
   takeChanges(): { readonly actors: readonly Actor[]; readonly gone: readonly string[] } {

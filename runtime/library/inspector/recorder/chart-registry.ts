@@ -32,10 +32,12 @@ export const CHARTS_MAX = 500;
 
 export class ChartRegistry {
   /** Keyed by a received chart or by config, because `provide()` keeps the config. */
-  readonly #byObject = new WeakMap<object, KnownChart | undefined>();
+  #byObject = new WeakMap<object, KnownChart | undefined>();
   /** Keyed by JSON, because a factory or another thread makes copies of one definition. */
   readonly #byText = new Map<string, KnownChart>();
   readonly #byKey = new Map<string, KnownChart>();
+  /** A key is never reused, because pages keep the charts that they have loaded. */
+  readonly #takenKeys = new Set<string>();
 
   /** Returns a machine's statechart, or undefined if the limit has been reached. */
   of(machine: AnyStateMachine): KnownChart | undefined {
@@ -52,6 +54,15 @@ export class ChartRegistry {
     if (!this.#byText.has(text) && this.#byKey.size < CHARTS_MAX)
       this.#byText.set(text, this.#register(chart));
     return this.#byObject.set(chart, this.#byText.get(text)).get(chart);
+  }
+
+  /** Makes room once half of it is taken, because each edit of an app's machine adds a chart. */
+  makeRoom(inUse: () => ReadonlySet<KnownChart | undefined>): void {
+    if (this.#byKey.size < CHARTS_MAX / 2) return;
+    const kept = inUse();
+    this.#byObject = new WeakMap();
+    for (const [text, known] of this.#byText)
+      if (!kept.has(known) && this.#byText.delete(text)) this.#byKey.delete(known.key);
   }
 
   get(key: string): KnownChart | undefined {
@@ -79,7 +90,8 @@ export class ChartRegistry {
 
   #freeKey(name: string): string {
     let key = name;
-    for (let count = 2; this.#byKey.has(key); count++) key = `${name}~${count}`;
+    for (let count = 2; this.#takenKeys.has(key); count++) key = `${name}~${count}`;
+    this.#takenKeys.add(key);
     return key;
   }
 }

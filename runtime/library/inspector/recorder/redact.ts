@@ -5,7 +5,11 @@ import {
   isSecretEvent,
   redactField,
 } from '../../../../machines/kernel/secret-fields.ts';
-import { SECRET, withoutPasswords } from '../../../../machines/kernel/secrets.ts';
+import {
+  SECRET,
+  withoutCredentials,
+  withoutPasswords,
+} from '../../../../machines/kernel/secrets.ts';
 import { hasActiveNodes } from '../../../../supervisor/xstate/internals.ts';
 import type { Json } from '../ui/wire.types.ts';
 
@@ -116,7 +120,11 @@ function show(value: unknown, depth: number, budget: Budget): Json {
   }
   if (hasActiveNodes(value) && 'value' in value && 'context' in value)
     return show({ value: value.value, context: value.context }, depth + 1, budget);
-  if (value instanceof Error) return showText(`${value.name}: ${value.message}`, budget);
+  if (value instanceof Error)
+    return showText(
+      withoutCredentials(`${value.name}: ${value.message}`.slice(0, 4 * TEXT_MAX)),
+      budget,
+    );
   // These lead to the whole page, including what its password fields hold.
   if (value === globalThis || ('nodeType' in value && 'ownerDocument' in value))
     return `(${value.constructor.name})`;
@@ -168,7 +176,8 @@ function showEnds<Entry, Shown>(
 }
 
 function showList(list: readonly unknown[], depth: number, budget: Budget): Json {
-  const showItem = (item: unknown): Json => show(item, depth + 1, budget);
+  const showItem = (item: unknown): Json =>
+    show(isHiddenPair(item) ? [item[0], SECRET] : item, depth + 1, budget);
   return showEnds(list, budget.isStartOnly, showItem, (marker) => marker);
 }
 
@@ -199,6 +208,13 @@ function showEntries<Key>(
 /** Whether any part of a field is hidden because of its name. */
 export const isHiddenField = (key: string, item: unknown): boolean =>
   !Object.is(redactField(key, item), item);
+
+/** Headers and a stored `Map` are lists of a name and a value. */
+export const isHiddenPair = (item: unknown): item is [string, unknown] =>
+  Array.isArray(item) &&
+  item.length === 2 &&
+  typeof item[0] === 'string' &&
+  isHiddenField(item[0], item[1]);
 
 function showField(key: string, item: unknown, depth: number, budget: Budget): Json {
   const visible = redactField(key, item);

@@ -22,6 +22,8 @@ export const VERSION = 1;
 
 const PATH = z.string().min(1).max(1_024);
 const TEXT = z.string().max(4_096);
+/** A user's long text is cut instead of refused. */
+const PROSE = z.string().transform((text) => text.slice(0, 4_096));
 const TEXTS = z.array(TEXT).max(10_000);
 const SEQ = z.int().min(0);
 /**
@@ -51,7 +53,7 @@ const chartState: z.ZodType<ChartState> = z.lazy(() =>
     history: z.enum(['shallow', 'deep']).exactOptional(),
     historyTargets: TEXTS.exactOptional(),
     output: TEXT.exactOptional(),
-    description: TEXT.exactOptional(),
+    description: PROSE.exactOptional(),
     tags: TEXTS,
     entry: TEXTS,
     exit: TEXTS,

@@ -1,21 +1,14 @@
 /** Lets a user edit a stored snapshot without seeing its secrets or overwriting them. */
 import { withoutPasswords } from '../../../../machines/kernel/secrets.ts';
 import { inspectError } from '../errors.ts';
-import { isHiddenField, shown } from '../recorder/redact.ts';
+import { isHiddenField, isHiddenPair, shown } from '../recorder/redact.ts';
 
 const PLACEHOLDER = /^\(hidden \d+\)$/;
 
 function isHidden(key: string, value: unknown): boolean {
   if (isHiddenField(key, value)) return true;
   if (typeof value === 'string') return PLACEHOLDER.test(value) || shown(value) !== value;
-  // A `Map` is stored as pairs.
-  if (
-    Array.isArray(value) &&
-    value.length === 2 &&
-    typeof value[0] === 'string' &&
-    /^\d+$/.test(key)
-  )
-    return isHiddenField(value[0], value[1]);
+  if (/^\d+$/.test(key) && isHiddenPair(value)) return true;
   const names = typeof value === 'object' ? Object.keys(value ?? {}) : [];
   return names.some((name) => withoutPasswords(name) !== name);
 }

@@ -84,6 +84,10 @@ describe('detailedChartOf', () => {
       { token: 'hunter2' },
       { a: [{ apiKey: 'hunter2' }] },
       { password: 4242 },
+      { stripeKey: 'hunter' },
+      'hunter2',
+      ['admin', 'hunter2'],
+      [['Authorization', 'hunter']],
       { url: 'db://a:hunter2@h' },
       { env: { A: 'hunter2' } },
       () => ({ token: 'hunter2' }),
@@ -113,7 +117,7 @@ describe('detailedChartOf', () => {
         initial: type,
         states: { [type]: { type: 'final', output: params } },
       });
-      expect(JSON.stringify(detailedChartOf(machine))).not.toMatch(/hunter2|4242/);
+      expect(JSON.stringify(detailedChartOf(machine))).not.toMatch(/hunter|4242/);
     }
   });
 

@@ -1,7 +1,17 @@
 import { once } from 'node:events';
-import { WebSocketServer } from 'ws';
-import { assign, createActor, createMachine, fromPromise, sendParent, sendTo, setup } from 'xstate';
+import { WebSocket, WebSocketServer } from 'ws';
+import {
+  assign,
+  createActor,
+  createMachine,
+  fromPromise,
+  fromTransition,
+  sendParent,
+  sendTo,
+  setup,
+} from 'xstate';
 import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { detailedChartOf } from '../../../../../runtime/library/charts/action-text.ts';
 import { connectInspector } from '../../../../../runtime/library/live/client.ts';
 import { startTree } from '../../../../../runtime/library/start-tree.ts';
 import { appsWorld } from '../../../../support/inspector/apps-world.ts';
@@ -157,6 +167,58 @@ describe('connectInspector', () => {
     expect(child.crash.frames[0]).toContain(import.meta.filename);
   });
 
+  it.each([
+    ['ends its parent', 'done', ['ended', 'ended/other']],
+    [
+      'has its parent replace it',
+      { target: 'open', reenter: true },
+      ['replaced', 'replaced/other', 'replaced/shop', 'replaced/shop/till'],
+    ],
+  ])('shows the last step of a child that %s', async (_, charged, paths) => {
+    const inspect = at.connect(paths[0]);
+    start(createMachine({ id: 'other', description: 'long '.repeat(1_000) }), inspect);
+    const open = { invoke: { id: 'till', src: till }, on: { charged } };
+    const states = { open, done: { type: 'final' }, unused: { initial: 'leftover' } };
+    const shop = start(createMachine({ id: 'shop', initial: 'open', states }), inspect);
+    shop.getSnapshot().children.till.send({ type: 'charge' });
+
+    await eventually(async () => {
+      expect((await at.rows(paths[0])).map(({ path }) => path)).toEqual(paths);
+      expect((await at.log(paths[0])).filter(({ kind }) => kind === 'event')).toMatchObject([
+        { text: 'charge', state: 'idle' },
+        { text: 'charged', source: `${paths[0]}/shop/till` },
+      ]);
+    });
+  });
+
+  it('makes room for new charts when an app leaves', async () => {
+    const { url } = at;
+    const chartOf = (name) => ({ name, root: detailedChartOf(till).root });
+    for (const name of ['first', 'second']) {
+      const socket = new WebSocket(url);
+      await once(socket, 'open');
+      const frames = Array.from({ length: 400 }, (_, count) => `${name}${count}`).flatMap(
+        (path) => [
+          { type: 'chart', key: path, chart: chartOf(path) },
+          { type: 'start', path, chart: path },
+          {
+            type: 'step',
+            path,
+            isLate: true,
+            status: 'active',
+            value: 'idle',
+            tags: [],
+            taken: [],
+          },
+        ],
+      );
+      socket.send(JSON.stringify([{ type: 'hello', name, allowSend: false }, ...frames]));
+      await at.details(`${name}/${name}399`, ({ machine }) => expect(machine).toBe(`${name}399`));
+      socket.close();
+      await eventually(async () => expect(await at.rows(name)).toEqual([]));
+    }
+  });
+
   it('shows the actors of a tree that has it as its observer', async () => {
     const tree = await startTree(
       { id: 'root', type: 'supervisor', children: [{ id: 'basket', logic: cart }] },
@@ -216,9 +278,16 @@ describe('connectInspector', () => {
   it('lets no secret leave the app', async () => {
     const { messages, inspect, has } = await wire();
     const login = setup({
-      actors: { fetchToken: fromPromise(async () => 'leak-output') },
+      actors: {
+        fetchToken: fromPromise(async () => 'leak-output'),
+        token: fromTransition((same) => same, 'leak-reducer'),
+      },
     }).createMachine({
-      context: ({ input, spawn }) => ({ user: input, later: spawn('fetchToken') }),
+      context: ({ input, spawn }) => ({
+        user: input,
+        later: spawn('fetchToken'),
+        live: spawn('token'),
+      }),
       initial: 'asking',
       states: {
         asking: { invoke: { src: 'fetchToken', input: 'leak-input', onDone: 'in' } },
@@ -226,7 +295,9 @@ describe('connectInspector', () => {
           on: {
             fail: {
               actions: () => {
-                throw new Error('Cannot reach postgres://ann:leak-url@db/shop');
+                throw new Error(
+                  'Cannot reach postgres://ann:leak-url@db/shop, with password=leak-text',
+                );
               },
             },
           },
@@ -238,10 +309,11 @@ describe('connectInspector', () => {
     const field = { nodeType: 1, ownerDocument: {}, value: 'leak-element' };
     actor.send({ type: 'submit', apiKey: 'leak-field', target: field });
     actor.send({ type: 'setPassword', value: 'leak-event' });
+    const headers = [['Authorization', 'leak-pair']];
+    actor.send({ type: 'refused', headers, error: new Error('Bearer leak-0123456789') });
     actor.send({ type: 'fail' });
 
     await has('Cannot reach');
-    // A chart has the source text of guards and assignments, but none of these.
     expect(messages.join('').match(/leak-\w+/g)).toBeNull();
     expect(messages.join('')).toContain('ann');
   });
