@@ -11,12 +11,10 @@ import { partsOf, seedsFrom } from '../support/seed-ranges.ts';
 const OPEN_SEEDS = {
   // The page lists an extra stopped machine after two children have asked for the same `systemId`.
   1068: ['app'],
-  // An earlier step of an unselected actor shows a later value of its context.
+  // An action changes the context in place, and an unselected actor's steps keep it by reference.
   1310: ['supervised', 'pooled'],
   // The second actor's log has another number of requests.
   1329: ['crashed'],
-  // The running children of a child machine have no rows.
-  1364: ['supervised', 'pooled'],
 };
 
 describe("the inspector's page", () => {

@@ -269,11 +269,17 @@ export class Inspection {
   }
 }
 
-/** Whether another running child has this one's ID, so that its exit does not end the actor at their path. */
-function isDisplaced({ parent, actor }: Cell): boolean {
-  const { children } = (snapshotOf(parent?.actor ?? {}) ?? {}) as Partial<AnyMachineSnapshot>;
-  const other = children?.[internals(actor).id];
-  return other !== undefined && other !== actor && processingStatusOf(other) === RUNNING;
+/** The actor that a cell's path names now. Another may have taken its ID, or that of a machine above it. */
+function holderOf({ parent, actor }: Cell): unknown {
+  if (parent === undefined) return actor;
+  const { children } = (snapshotOf(holderOf(parent) ?? {}) ?? {}) as Partial<AnyMachineSnapshot>;
+  return children?.[internals(actor).id] ?? actor;
+}
+
+/** The exit of such an actor does not end the one at its path. */
+function isDisplaced(cell: Cell): boolean {
+  const holder = holderOf(cell);
+  return holder !== cell.actor && processingStatusOf(holder) === RUNNING;
 }
 
 /** A class, so that `state` is formatted only when it is read. */

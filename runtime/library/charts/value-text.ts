@@ -36,8 +36,7 @@ const isRecord = (value: unknown): boolean => Object(value).constructor === Obje
  * only if it is short or made of words, and more names hide their value than in a context.
  */
 const isWords = (text: string): boolean =>
-  text.length <= 4 ||
-  (text.length <= LIMITS.characters && !/\p{L}\d|\d\p{L}|\d{5}|\p{L}{21}|[@=]/u.test(text));
+  text.length <= 4 || !/\p{L}\d|\d\p{L}|\d{5}|\p{L}{21}|[@=]/u.test(text);
 const MAYBE_SECRET = /key$|^auth$|dsn|webhook|signature|salt|^pass|jwt/i;
 
 /** Eight bits tell most strings apart, and are too few to guess a password from. */

@@ -82,12 +82,15 @@ export class Reporter {
       if (seen.type !== '@xstate.actor' && this.#admit(one)) this.#sendLate(one);
     } else if (seen.type === '@xstate.microstep') {
       this.#begin(known, seen.event);
+      if (known.handling) known.handling.hasResult = true;
       if (known.taken.length < TAKEN_MAX)
         known.taken.push(...transitionsIn(seen).map(transitionIdOf));
     } else if (seen.type === '@xstate.snapshot') this.#finish(known, seen.event);
-    // A custom action can send to another actor before XState reports anything else of its step.
-    else if (seen.type === '@xstate.action' && !seen.action.type.startsWith('xstate.'))
+    else if (seen.type === '@xstate.action' && !seen.action.type.startsWith('xstate.')) {
+      // Unlike a built-in action, this one can send to another actor in the middle of the step.
       this.#begin(known);
+      if (known.handling) known.handling.hasResult = known.handling.type === 'xstate.init';
+    }
   }
 
   #omit(why: Omission): void {
@@ -108,7 +111,7 @@ export class Reporter {
       one.handling = { type: RESTART };
     } else if (this.#admit(one)) {
       this.#sendStart(one);
-      one.handling = { type: 'xstate.init' };
+      one.handling = { type: 'xstate.init', hasResult: true };
     }
     this.#touch(one);
   }
@@ -150,7 +153,7 @@ export class Reporter {
   #begin(one: Tracked, event = one.mail[0]?.event): void {
     if (one.handling || event === undefined || !this.#actors.has(one)) return;
     const { type } = event;
-    one.handling = { type, before: snapshotIn(one) };
+    one.handling = { type };
     const index = one.mail.findIndex((mail) => mail.event === event);
     const source = one.mail.splice(0, index + 1).at(-1)?.source;
     if (!this.#connection.isRecording || type === 'xstate.stop') return;
@@ -182,7 +185,7 @@ export class Reporter {
 
   /** Ends an actor before XState does, with its present step if that has a result yet. */
   #endEarly(one: Running): void {
-    if (one.handling && one.handling.before !== snapshotIn(one)) this.#finish(one);
+    if (one.handling?.hasResult) this.#finish(one);
     if (this.#actors.has(one)) this.#end(one);
   }
 

@@ -1,5 +1,5 @@
 /** Keeps track of an app's actors, and gives each running one a path: `ACTOR/CHILD`. */
-import type { AnyActorRef, EventObject, Snapshot } from 'xstate';
+import type { AnyActorRef, EventObject } from 'xstate';
 import { parentOf, snapshotOf } from '../../../../supervisor/xstate/internals.ts';
 import { machineOfSnapshot, type KnownChart } from '../recorder/chart-registry.ts';
 import { ACTORS_MAX, PATH_LENGTH_MAX } from './frames.types.ts';
@@ -20,8 +20,8 @@ export interface Tracked {
   chart?: KnownChart | undefined;
   /** A copy of its mailbox. */
   readonly mail: { readonly event: EventObject; readonly source: Tracked | undefined }[];
-  /** The type of the event that it is handling, and the snapshot that received it. */
-  handling?: { readonly type: string; readonly before?: Snapshot<unknown> } | undefined;
+  /** The event that it is handling, and whether its snapshot is already the result. */
+  handling?: { readonly type: string; hasResult?: boolean } | undefined;
   taken: string[];
   /** The context that the inspector has, as JSON. */
   context?: string | undefined;

@@ -307,7 +307,7 @@ export const main = createMachine({}).provide({});`,
       writeFileSync(dir.file(`${major}/a.mjs`), `${XSTATE}export const door = createMachine({});`);
     }
     // An early alpha has every field of a machine of XState 5, except `__xstatenode`.
-    const alpha = '{ config: {}, implementations: {}, idMap: new Map(), root: { states: {} } }';
+    const alpha = '{ config: {}, transition() {}, idMap: new Map(), root: { states: {} } }';
     writeFileSync(dir.file('alpha.mjs'), `export default ${alpha};`);
 
     expect(loadAll(dir, ['5/a.mjs', '4/a.mjs', '6/a.mjs', 'alpha.mjs'], true)).toEqual([
