@@ -29,6 +29,14 @@ describe("the inspector's page", () => {
     },
   );
 
+  it.each([1364, 2029])(
+    'keeps the row of a child that takes over an id, in seed %i',
+    async (seed) => {
+      const { lie, report } = await checkPage(seed, 'supervised');
+      expect(lie, report).toBeUndefined();
+    },
+  );
+
   it("shows the same through the server's WebSocket", async () => {
     const viewer = { isSelected: false };
     const text = textOf(pageProgramFor(1014, 'crashed', viewer));

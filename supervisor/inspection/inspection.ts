@@ -240,6 +240,7 @@ export class Inspection {
     // If a deferred effect throws, such as a child's start, XState reports the snapshot that it has discarded.
     const isDiscarded = snapshot.status !== 'error' && snapshotOf(at.actor)?.status === 'error';
     if (isDiscarded && event.type !== 'xstate.init') return;
+    if (snapshot.status !== 'active' && isDisplaced(at)) return;
     const { seq, atMs } = this.#next();
     this.#add(new Transition(seq, atMs, at, event, snapshot, transitions));
   }

@@ -48,7 +48,7 @@ export function replace(key: string, specifier: string, importer: string, error?
 function lineOf({ specifier, importer, error = 'Only a build provides it' }: Replaced): string {
   const text = error instanceof Error ? String(error).replace(/^Error: /, '') : errorMessage(error);
   const reason = text.replaceAll(`${process.cwd()}/`, '').slice(0, REASON_LENGTH_MAX);
-  return plainText(`${placeOf(specifier, importer)}: ${reason.replace(/\.?(\n.*)?$/s, '.')}`);
+  return plainText(`${placeOf(specifier, importer)}: ${reason.replace(/[. ]*(\n.*)?$/s, '.')}`);
 }
 
 /** A line for each import. No placeholder can notice `flag ? a : b`, so the line says what the top-level code has read. */

@@ -88,8 +88,8 @@ export class AppSource implements ActorSource {
     else this.#stop(actor, frame);
   }
 
-  #emit(entry: Unstamped<TreeInspection>): void {
-    const seen = { ...entry, seq: ++this.#seq, atMs: Date.now(), incarnation: 0 };
+  #emit(entry: Unstamped<TreeInspection>, ageMs = 0): void {
+    const seen = { ...entry, seq: ++this.#seq, atMs: Date.now() - ageMs, incarnation: 0 };
     for (const observer of this.#observers) observer(seen);
   }
 
@@ -97,7 +97,7 @@ export class AppSource implements ActorSource {
     return this.#actors.get(parentOf(path) ?? '');
   }
 
-  #start({ path, src, chart }: FrameOf<'start'>): void {
+  #start({ path, src, chart, ageMs }: FrameOf<'start'>): void {
     const parent = this.#parentOf(path);
     if (this.#actors.size >= ACTORS_MAX || (path.includes('/') && !parent))
       throw new Error('It started an actor without a parent, or too many actors.');
@@ -111,7 +111,7 @@ export class AppSource implements ActorSource {
       waits: { timers: [] },
     };
     this.#actors.set(path, actor);
-    this.#emit({ type: 'actor.started', path: actor.path, ...(src && { src }) });
+    this.#emit({ type: 'actor.started', path: actor.path, ...(src && { src }) }, ageMs);
   }
 
   #deliver(actor: Actor, { event: type, payload, source }: FrameOf<'event'>): void {

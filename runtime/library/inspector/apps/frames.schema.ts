@@ -14,7 +14,13 @@ export const framesSchema: z.ZodType<AppFrame[]> = z.array(
   z.discriminatedUnion('type', [
     z.object({ type: z.literal('hello'), name: TEXT, allowSend: z.boolean() }),
     z.object({ type: z.literal('chart'), key: TEXT, chart: chartSchema }),
-    z.object({ type: z.literal('start'), path, src: TEXT.optional(), chart: TEXT.optional() }),
+    z.object({
+      type: z.literal('start'),
+      path,
+      src: TEXT.optional(),
+      chart: TEXT.optional(),
+      ageMs: z.int().min(0).max(1e11).optional(),
+    }),
     z.object({
       type: z.literal('event'),
       path,

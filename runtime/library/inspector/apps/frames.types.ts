@@ -21,6 +21,8 @@ export type AppFrame =
       readonly path: string;
       readonly src?: string | undefined;
       readonly chart?: string | undefined;
+      /** How long the actor ran before the connection. */
+      readonly ageMs?: number | undefined;
     }
   /** The actor has begun to handle an event. */
   | {

@@ -128,6 +128,7 @@ export class Reporter {
     const machine = machineOfSnapshot(snapshotIn(one));
     one.chart = machine && this.#charts.of(machine);
     one.src = srcFor(actorOf(one));
+    one.startedAtMs = performance.now();
     const isAdded = this.#actors.add(one, path);
     if (!isAdded) this.#omit('limit');
     return isAdded;
@@ -201,7 +202,7 @@ export class Reporter {
     one.unstop = status === 'error' || status === 'done' ? undefined : unstop;
   }
 
-  #sendStart(one: Running): void {
+  #sendStart(one: Running, ageMs?: number): void {
     if (!this.#connection.isRecording) return;
     const { path, src, chart } = one;
     if (chart && !this.#sentCharts.has(chart.key)) {
@@ -210,11 +211,11 @@ export class Reporter {
     }
     one.context = undefined;
     this.#shown.add(actorOf(one));
-    this.#connection.send({ type: 'start', path, src, chart: chart?.key });
+    this.#connection.send({ type: 'start', path, src, chart: chart?.key, ageMs });
   }
 
   #sendLate(one: Running): void {
-    this.#sendStart(one);
+    this.#sendStart(one, Math.max(0, Math.round(performance.now() - (one.startedAtMs ?? 0))));
     this.#sendStep(one, true);
     this.#touch(one);
   }

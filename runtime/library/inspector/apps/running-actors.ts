@@ -16,6 +16,7 @@ export interface Tracked {
   path?: string;
   /** The highest number that another actor with its name has got. */
   namesakes: number;
+  startedAtMs?: number;
   src?: string | undefined;
   chart?: KnownChart | undefined;
   /** A copy of its mailbox. */

@@ -441,7 +441,9 @@ function siteOf(actor: Actor, failedStep?: ActorStopped['failedStep']): Actor['s
   const { path, row, chart } = actor;
   const { event, snapshot = actor.snapshot } = failedStep ?? {};
   const detail = event ? detailOf(path, event, chart?.names.get(event.type)) : row?.detail;
-  const state = chart && rowOf({ ...actor, snapshot }).state;
+  // A machine that fails to compute its first snapshot is in no state.
+  const hasState = snapshot?.status !== 'error' || activeOf(snapshot).length > 0;
+  const state = chart && hasState ? rowOf({ ...actor, snapshot }).state : undefined;
   return { event: event?.type ?? row?.text, detail, state };
 }
 

@@ -15,6 +15,8 @@ import type { Json } from '../ui/wire.types.ts';
 
 /** Additional patterns for environment variable names, such as `STRIPE_KEY` and `SENTRY_DSN`. */
 const SECRET_VARIABLE = /key|auth|dsn|webhook|signature|salt/i;
+/** JSON text, an Authorization header or a JSON Web Token. */
+const CARRIES_CREDENTIALS = /^(?:[{[]|Bearer |Basic |eyJ)/;
 const DEPTH_MAX = 6;
 /** A long collection keeps this many entries at each end. `collectionOf` reads the marker between them. */
 const OLDEST_MAX = 50;
@@ -81,7 +83,9 @@ export function payloadOf(event: { readonly type: string }, name = event.type): 
       const value = (event as Readonly<Record<string, unknown>>)[key];
       if (value === undefined) continue;
       const isHidden =
-        !isHarmless(key, value) && isSecretEvent(name) && !type.startsWith('xstate.error.');
+        !isHarmless(key, value) &&
+        (isSecretEvent(name) || isFormSecret(key, (other) => Reflect.get(event, other))) &&
+        !type.startsWith('xstate.error.');
       const json = JSON.stringify(isHidden ? SECRET : showField(key, value, 0, budget));
       const bare = json.includes('"(') ? json.replaceAll(QUOTED_KIND, '$1') : json;
       text += `${text && ', '}${withoutPasswords(key)}: ${bare}`;
@@ -144,7 +148,8 @@ function show(value: unknown, depth: number, budget: Budget): Json {
 
 function showText(whole: string, budget: Budget): string {
   // Redact before truncating, because a password may only be recognizable from the text after it.
-  const text = withoutPasswords(whole.slice(0, 4 * TEXT_MAX));
+  const redact = CARRIES_CREDENTIALS.test(whole) ? withoutCredentials : withoutPasswords;
+  const text = redact(whole.slice(0, 4 * TEXT_MAX));
   if (text.includes('PRIVATE KEY-----')) return SECRET;
   budget.left -= Math.min(text.length, TEXT_MAX);
   return text.length > TEXT_MAX ? `${text.slice(0, TEXT_MAX)}…` : text;
@@ -197,7 +202,9 @@ function showEntries<Key>(
     const key = showText(String(name), budget);
     const reserved = each * --later;
     budget.left = isShared ? Math.max(budget.left - reserved, each) : budget.left;
-    const field = showField(key, valueOf(name), depth, budget);
+    const item = valueOf(name);
+    const isHidden = !isHarmless(key, item) && isFormSecret(key, (other) => valueOf(other as Key));
+    const field = isHidden ? SECRET : showField(key, item, depth, budget);
     budget.left += reserved;
     return [key, field];
   };
@@ -208,6 +215,13 @@ function showEntries<Key>(
 /** Whether any part of a field is hidden because of its name. */
 export const isHiddenField = (key: string, item: unknown): boolean =>
   !Object.is(redactField(key, item), item);
+
+/** A form's field keeps its name beside its value: `{ name: 'password', value }`. */
+const isFormSecret = (key: string, sibling: (key: string) => unknown): boolean =>
+  key === 'value' &&
+  ['name', 'field', 'fieldName', 'key', 'id', 'type']
+    .map(sibling)
+    .some((name) => typeof name === 'string' && isSecretEvent(name));
 
 /** Headers and a stored `Map` are lists of a name and a value. */
 export const isHiddenPair = (item: unknown): item is [string, unknown] =>

@@ -6,7 +6,9 @@ export interface Frame {
   readonly name: string;
   /** The file, line and column, such as `/app/order.ts:12:9`. */
   readonly location: string;
-  /** Absent for Node's own modules, for dependencies and for code without a file. */
+  /** False for Node's own modules, for dependencies and for code without a file. */
+  readonly isOwn: boolean;
+  /** Absent for the code of a web page, whose files and lines are those that a server has compiled. */
   readonly href?: string;
 }
 
@@ -18,8 +20,9 @@ export function frameOf(text: string, editorUrl = 'vscode://file'): Frame {
     ? `file://${file.split('/').map(encodeURIComponent).join('/')}`
     : file;
   const path = url.startsWith('file:') ? URL.parse(url)?.pathname : undefined;
-  if (path === undefined) return { name, location: where };
+  const isOwn = /^(file|https?):/.test(url) && !url.includes('/node_modules/');
+  if (path === undefined) return { name, location: where, isOwn };
   const location = decoded(path) + position;
-  if (path.includes('/node_modules/')) return { name, location };
-  return { name, location, href: editorUrl.replace(/\/$/, '') + path + position };
+  if (!isOwn) return { name, location, isOwn };
+  return { name, location, isOwn, href: editorUrl.replace(/\/$/, '') + path + position };
 }

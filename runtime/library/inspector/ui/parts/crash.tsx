@@ -47,7 +47,7 @@ export function CrashDialog() {
   if (crash === undefined) return null;
   const runs: Frame[][] = [];
   for (const frame of framesOf(crash))
-    if (!frame.href && runs.at(-1)?.every(({ href }) => !href)) runs.at(-1)?.push(frame);
+    if (!frame.isOwn && runs.at(-1)?.every(({ isOwn }) => !isOwn)) runs.at(-1)?.push(frame);
     else runs.push([frame]);
   return (
     <Dialog name="Stack trace" onClose={() => (opened.value = undefined)}>
@@ -71,7 +71,7 @@ export function CrashDialog() {
               ))}
             </ul>
           );
-          return run[0]?.href ? (
+          return run[0]?.isOwn ? (
             lines
           ) : (
             <details key={index} open={runs.length === 1}>
@@ -90,7 +90,7 @@ export function CrashDialog() {
 
 /** A link to the line that threw, and a button for the whole stack. */
 export function CrashLinks({ crash }: { readonly crash: Crash }) {
-  const own = framesOf(crash).find(({ href }) => href);
+  const own = framesOf(crash).find(({ isOwn }) => isOwn);
   if (crash.frames.length === 0) return null;
   return (
     <span class="crash-links">
@@ -98,6 +98,9 @@ export function CrashLinks({ crash }: { readonly crash: Crash }) {
         <a href={own.href} title={`Open ${own.location} in your editor`}>
           {own.location.replace(/.*\/|:\d+$/g, '')}
         </a>
+      )}
+      {own && !own.href && (
+        <span title={own.location}>{own.location.replace(/.*\/|[?:].*/g, '')}</span>
       )}
       <button type="button" class="link" onClick={() => (opened.value = crash)}>
         Stack

@@ -309,6 +309,9 @@ describe('connectInspector', () => {
     const field = { nodeType: 1, ownerDocument: {}, value: 'leak-element' };
     actor.send({ type: 'submit', apiKey: 'leak-field', target: field });
     actor.send({ type: 'setPassword', value: 'leak-event' });
+    actor.send({ type: 'change', field: 'password', value: 'leak-form' });
+    actor.send({ type: 'fill', inputs: [{ name: 'apiToken', value: 'leak-input' }] });
+    actor.send({ type: 'post', body: JSON.stringify({ password: 'leak-json' }) });
     const headers = [['Authorization', 'leak-pair']];
     actor.send({ type: 'refused', headers, error: new Error('Bearer leak-0123456789') });
     actor.send({ type: 'fail' });

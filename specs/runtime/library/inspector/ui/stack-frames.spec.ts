@@ -17,6 +17,16 @@ it.each([
   expect([frameOf(text).location, frameOf(text).href]).toEqual([place, href]);
 });
 
+it("frameOf tells a web page's own code from its dependencies, and links to neither", () => {
+  const frames = ['src/cart.ts?t=1', 'node_modules/.vite/deps/xstate.js?v=2'].map((path) =>
+    frameOf(`pay (http://localhost:5173/${path}:1:2)`),
+  );
+  expect(frames.map(({ isOwn, href }) => [isOwn, href])).toEqual([
+    [true, undefined],
+    [false, undefined],
+  ]);
+});
+
 it('frameOf uses a custom editor URL prefix', () => {
   expect(frameOf('/a.ts:1:2', 'zed://file/').href).toBe('zed://file/a.ts:1:2');
 });
