@@ -35,7 +35,9 @@ export function sequenceOf(rows: readonly LogRow[], paths: readonly string[]): S
       found.push(row);
   }
   found.reverse();
-  const ends = found.map((row) => ({ row, from: senderOf(row, own), to: row.path }));
+  const talkers = new Set(found.flatMap((row) => [row.path, isResult(row) ? '' : row.source]));
+  const withLane = talkers.union(own);
+  const ends = found.map((row) => ({ row, from: senderOf(row, withLane), to: row.path }));
   const counts = Map.groupBy(
     ends.flatMap(({ from, to }) => [from, to]),
     (path) => path,
@@ -57,9 +59,11 @@ export function sequenceOf(rows: readonly LogRow[], paths: readonly string[]): S
   };
 }
 
-/** An invoked or spawned child shares its parent's lane, unless the child is selected too. */
-function senderOf({ kind, path, source }: LogRow, own: ReadonlySet<string>): string {
+const isResult = ({ text }: LogRow): boolean => /^xstate\.(done|error)\./.test(text);
+
+/** A child that only returns a result, such as a promise, shares its parent's lane. */
+function senderOf({ kind, path, source }: LogRow, withLane: ReadonlySet<unknown>): string {
   if (kind !== 'event') return path;
   if (source === undefined) return OTHERS;
-  return source.startsWith(`${path}/`) && !own.has(source) ? path : source;
+  return source.startsWith(`${path}/`) && !withLane.has(source) ? path : source;
 }

@@ -39,8 +39,13 @@ describe('sequenceOf', () => {
     });
   });
 
-  it("draws the events of a machine's own children on the machine's lane", () => {
-    expect(drawn([row(1, 'a', { source: 'a/0.probe' })], ['a']).messages).toEqual(['1: a → a']);
+  it("draws a child's messages from the child, and a mere result on its parent's lane", () => {
+    const rows = [
+      row(1, 'a', { source: 'a/0.probe', text: 'xstate.done.actor.0.probe' }),
+      row(2, 'a', { source: 'a/kid' }),
+      row(3, 'a', { source: 'a/kid', text: 'xstate.done.actor.kid' }),
+    ];
+    expect(drawn(rows, ['a']).messages).toEqual(['1: a → a', '2: a/kid → a', '3: a/kid → a']);
   });
 
   it('has lanes for only the four busiest partners', () => {
