@@ -140,8 +140,12 @@ interface OverviewRows {
 }
 
 /** Computes the overview in a single pass, because it runs ten times a second. */
-export function overviewOf(actors: Iterable<ActorRow>): OverviewRows {
-  let [supervisors, machines, restarts, crashed] = [0, 0, 0, 0];
+export function overviewOf(
+  actors: Iterable<ActorRow>,
+  ended: readonly ActorRow[] = [],
+): OverviewRows {
+  let [supervisors, machines, restarts] = [0, 0, 0];
+  let crashed = ended.filter(({ status }) => status === 'crashed').length;
   const busiest: ActorRow[] = [];
   const restarted: ActorRow[] = [];
   for (const row of actors) {

@@ -3,6 +3,7 @@ import {
   appsUrl,
   charts,
   details,
+  endedActors,
   go,
   isLive,
   isPaused,
@@ -230,7 +231,8 @@ function Overview({ app }: { readonly app?: string }) {
   const rows = [...shownActors.value.values()].filter(isOwn);
   const all = overviewOf(rows);
   // Restarts count even if their actors are hidden.
-  const { restarts, crashed, restarted } = overviewOf(actors.value.values().filter(isOwn));
+  const ended = endedActors.value.filter(isOwn);
+  const { restarts, crashed, restarted } = overviewOf(actors.value.values().filter(isOwn), ended);
   return (
     <div class="overview">
       <dl class="figures">

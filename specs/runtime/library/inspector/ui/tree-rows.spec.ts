@@ -22,6 +22,11 @@ describe('overviewOf', () => {
     });
   });
 
+  it('counts the crashes of ended actors, and nothing else of them', () => {
+    const ended = [actorRow('mesh/a#1', { machine: 'a', status: 'crashed', restarts: 2 })];
+    expect(overviewOf([], ended)).toMatchObject({ crashed: 1, machines: 0, restarts: 0 });
+  });
+
   it('lists the busiest and the most restarted actors in descending order', () => {
     const counts = [3, 9, 1, 7, 9, 2, 8, 4];
     const rows = counts.map((count, index) =>
