@@ -49,6 +49,7 @@ export interface Actor {
   lastError?: LastError;
   /** Whether this incarnation has exited. */
   hasExited: boolean;
+  endedSeq?: number;
   /** Set for a child that has stopped only because its keyed actor fell asleep. */
   isAsleep?: boolean;
   /** The child whose error the actor has received, until it has handled that error. */
@@ -69,6 +70,8 @@ export interface Actor {
   isDirty: boolean;
   /** The log row of the event being handled. */
   row: OpenRow | undefined;
+  /** The log row of its start, until its first state is known. */
+  startRow?: OpenRow | undefined;
   /** The paths of the actors that its machine spawned or invoked. */
   owned?: Set<string>;
   /** Oldest first. */
@@ -128,7 +131,7 @@ export function rowOf(actor: Actor): ActorRow {
 /** Matches the id that XState generates for an anonymous invoked actor: `0.instance.running`. */
 const INVOKED = /^\d+\.[^.]+\.?(.*)$/;
 
-function labelOf({ path, kind, src, chart }: Actor): string | undefined {
+export function labelOf({ path, kind, src, chart }: Actor): string | undefined {
   if (kind !== 'own') return kind === 'supervisor' ? src : undefined;
   const id = idOf(path);
   // XState also generates ids for anonymous spawned actors. An explicit id needs no label.
@@ -156,6 +159,7 @@ export const endedRowOf = ([key, actor]: readonly [string, Actor]): ActorRow => 
   ...rowOf(actor),
   path: key,
   endedFrom: actor.path,
+  endedSeq: actor.endedSeq ?? 0,
   ...(actor.status === 'stopped' && actor.snapshot?.status === 'done' && { status: 'done' }),
 });
 
@@ -171,6 +175,7 @@ export class ActorTable {
   readonly charts = new ChartRegistry();
   readonly ended = new EndedActors<Actor>();
   readonly #trees: Trees;
+  readonly #log: { readonly seq: number };
   readonly #actors = new Map<string, Actor>();
   #dirty: Actor[] = [];
   readonly #gone = new Set<string>();
@@ -179,8 +184,9 @@ export class ActorTable {
   /** A keyed actor leaves its supervisor when it crashes. It keeps its row until this time. */
   readonly #crashed = new Map<string, number>();
 
-  constructor(trees: Trees) {
+  constructor(trees: Trees, log: { readonly seq: number }) {
     this.#trees = trees;
+    this.#log = log;
   }
 
   get hasChanges(): boolean {
@@ -267,13 +273,14 @@ export class ActorTable {
     }
   }
 
-  started({ type, path, atMs, incarnation, src }: Started): void {
+  started({ type, path, atMs, incarnation, src }: Started): Actor {
     const actor = this.at(path, this.#kindOf(path), atMs);
     if (actor.hasExited) this.renew(actor, type === 'actor.restarted');
     if (actor.kind === 'own') actor.src = src;
     actor.sinceMs = atMs;
     actor.status = 'running';
     this.take(actor, incarnation, this.#trees.snapshotOf(path) ?? actor.snapshot);
+    return actor;
   }
 
   /** Reuses the entry of an actor that has exited for the next actor at its path. */
@@ -304,6 +311,7 @@ export class ActorTable {
     if (actor.kind === 'supervisor')
       Object.assign(actor, { snapshot: undefined, state: 'stopped' });
     actor.sinceMs = atMs;
+    if (!actor.hasExited) actor.endedSeq = this.#log.seq;
     actor.hasExited = true;
     this.changed(actor);
     this.#unsettled.add(path);
@@ -329,6 +337,7 @@ export class ActorTable {
       if (rootOf(actor.path) !== name || present?.has(actor.path)) continue;
       // The actors of an app that has left may still be running.
       if (isApp && !actor.hasExited) actor.status = 'disconnected';
+      if (!actor.hasExited) actor.endedSeq = this.#log.seq;
       this.#remove(actor);
     }
     if (!isApp) return;
@@ -394,6 +403,10 @@ export class ActorTable {
 
   #remove(actor: Actor): void {
     const { path } = actor;
+    for (const key of actor.kind === 'supervisor' ? this.#crashed.keys() : []) {
+      const child = this.#actors.get(key);
+      if (child?.parent === path && this.#crashed.delete(key)) this.#remove(child);
+    }
     this.#copyToEnded(actor);
     this.#actors.delete(path);
     this.#actors.get(actor.parent ?? '')?.owned?.delete(path);
@@ -409,7 +422,7 @@ export class ActorTable {
       kind === 'worker'
         ? snapshot?.status !== 'done' && this.isKeyed(path)
         : actor.isAsleep || (chart === undefined && !this.ended.watched.has(path));
-    if (kind === 'app' || (isRoutine && !hasFailed)) return undefined;
+    if (kind === 'app' || (isRoutine && !hasFailed && kind !== 'supervisor')) return undefined;
     return this.ended.add({
       ...actor,
       status,

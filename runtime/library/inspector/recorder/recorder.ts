@@ -24,6 +24,7 @@ import { crashSiteOf } from '../../threads/wire.ts';
 import {
   ActorTable,
   endedRowOf,
+  labelOf,
   rowOf,
   type Actor,
   type RecordedStep,
@@ -106,7 +107,7 @@ export class Recorder {
   /** `onStep` gets the steps, which are then not stored. Steps may be skipped while `isUnseen`. */
   constructor(trees: Tree | Trees, onStep?: OnStep, isUnseen = () => false) {
     this.#trees = trees instanceof Trees ? trees : new Trees(trees);
-    this.#table = new ActorTable(this.#trees);
+    this.#table = new ActorTable(this.#trees, this.#log);
     this.#onStep = onStep;
     this.close = this.#trees.observe({
       onEntry: (seen) => this.#see(seen),
@@ -304,14 +305,17 @@ export class Recorder {
   #move(seen: Moved): void {
     const { type, path, atMs } = seen;
     const reason = seen.type === 'actor.stopped' ? seen.reason : undefined;
-    this.#log.write({
+    const row = this.#log.write({
       ...line(seen, KIND_OF[type]),
       text: reason === undefined ? type.slice('actor.'.length) : `stopped: ${reason.type}`,
       ...(reason?.cause ? { detail: reasonOf(reason.cause) } : {}),
     });
-    if (seen.type !== 'actor.stopped') return this.#table.started(seen);
-
+    if (seen.type !== 'actor.stopped') this.#table.started(seen).startRow = row;
     const actor = this.#table.get(path);
+    const label = actor?.kind === 'own' ? labelOf(actor) : undefined;
+    if (label !== undefined) row.label = label;
+    if (seen.type !== 'actor.stopped') return;
+
     if (actor) actor.site = siteOf(actor, seen.failedStep);
     this.#table.stopped(path, atMs, this.#takeCrash(seen, actor));
   }
@@ -380,7 +384,10 @@ export class Recorder {
     if (actor.hasExited && event.type === 'xstate.init' && snapshot.status === 'active')
       this.#table.renew(actor, false);
     this.#table.take(actor, incarnation, snapshot);
-    const { chart } = actor;
+    const { chart, startRow } = actor;
+    // A restored actor's first step may already be that of an event.
+    if (startRow && chart && !actor.row && this.#log.isOpen(startRow)) startRow.state = seen.state;
+    actor.startRow &&= undefined;
     // An event may reach an actor that is stopping, and is then never handled.
     const row = actor.row?.text === event.type || isInThread(snapshot) ? actor.row : undefined;
     // An error that a machine does not handle is reported as a step, before the crash that it causes.

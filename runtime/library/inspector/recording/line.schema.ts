@@ -99,6 +99,7 @@ const logRow = {
   atMs: z.number(),
   kind: z.enum(['event', 'emit', 'start', 'restart', 'stop', 'crash', 'lost', 'timer', 'audit']),
   path: z.string().max(1_024),
+  label: TEXT.exactOptional(),
   source: PATH.exactOptional(),
   text: TEXT,
   name: TEXT.exactOptional(),

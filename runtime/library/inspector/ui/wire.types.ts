@@ -32,6 +32,8 @@ export interface ActorRow {
   readonly sinceMs: number;
   /** The path that an ended actor had. Its `path` is then a unique key, such as `shop/order#12`. */
   readonly endedFrom?: string;
+  /** The log's newest row when the actor ended. Not every ending has a row of its own. */
+  readonly endedSeq?: number;
 }
 
 /** An invocation that `calls` names. It has a `dueAtMs` while it waits. */
@@ -73,6 +75,8 @@ export interface LogRow {
   readonly atMs: number;
   readonly kind: LogKind;
   readonly path: string;
+  /** The actor's label, at its start and exit, because its row may be gone. */
+  readonly label?: string;
   /** The sender's path, if the sender is an actor. */
   readonly source?: string;
   /** The event type, or a description of what happened. */

@@ -65,3 +65,20 @@ it.each(['durable', 'keyed'])(
     expect(ended.findLast(({ id }) => id === 'kid').status).toBe('crashed');
   },
 );
+
+it('a crashed keyed actor ends with its supervisor', async () => {
+  await using app = releases('keyed');
+  await app.start(machineOf({ after: { 100: { actions: bug } } }));
+  const recorder = new Recorder(app.tree);
+  await app.send(ACTOR, 'create');
+  await app.tree.advance(5000);
+  await app.tree.stop();
+  await new Promise(setImmediate);
+
+  const { actors, ended } = recorder.all();
+  expect(actors.map(({ path }) => path)).toEqual([app.tree.path]);
+  expect(ended.findLast(({ endedFrom }) => endedFrom === ACTOR).status).toBe('crashed');
+  expect(ended.filter(({ endedFrom }) => endedFrom === 'app/a')).toMatchObject([
+    { status: 'stopped' },
+  ]);
+});

@@ -1,4 +1,10 @@
 import { describe, expect, it } from 'vitest';
+import { createMachine, fromCallback } from 'xstate';
+import { Recorder } from '../../../../../runtime/library/inspector/recorder/recorder.ts';
+import { startTestTree } from '../../../../../runtime/library/testing/index.ts';
+import { chartOf } from '../../../../../runtime/library/charts/chart.ts';
+import { AppSource } from '../../../../../runtime/library/inspector/apps/app-source.ts';
+import { Trees } from '../../../../../runtime/library/inspector/recorder/trees.ts';
 import { rewound } from '../../../../../runtime/library/inspector/ui/rewind.ts';
 import { actorRow } from './actor-row.ts';
 
@@ -35,7 +41,7 @@ describe('rewound', () => {
       machine('new', 'closed'),
       machine('unseen', 'open', { events: 1 }),
     ];
-    const gone = { endedFrom: 'gone', status: 'stopped', events: 1, sinceMs: 9 };
+    const gone = { endedFrom: 'gone', status: 'stopped', events: 1, endedSeq: 8 };
     const later = [
       ['event', 'busy', 'locked'],
       ['stop', 'restarted'],
@@ -56,5 +62,76 @@ describe('rewound', () => {
   it('knows no state across a gap in the log', () => {
     const rows = [machine('busy', 'locked', { events: 2 })];
     expect(rowsAtThird(rows, [...FIRST, ['lost', '']])).toEqual(['busy running (unknown) 0 0']);
+  });
+});
+
+const cart = createMachine(
+  {
+    initial: 'empty',
+    invoke: [{ id: 'up', src: 'upload' }, { src: 'socket' }],
+    states: { empty: { on: { add: 'filled' } }, filled: { on: { drop: { actions: 'drop' } } } },
+  },
+  {
+    actors: {
+      upload: createMachine({ initial: 'waiting', states: { waiting: {} } }),
+      socket: fromCallback(() => {}),
+    },
+    actions: {
+      drop: () => {
+        throw new Error('Dropped.');
+      },
+    },
+  },
+);
+
+/** The rows just before the event `add`, as text. */
+function beforeAdd({ actors, ended, log }) {
+  const { seq } = log.find(({ text }) => text === 'add');
+  const past = rewound(
+    { actors: new Map(actors.map((row) => [row.path, row])), ended, log },
+    seq - 1,
+  );
+  return [...past.actors.values(), ...past.ended]
+    .filter(({ path }) => path.startsWith('shop'))
+    .map(({ id, label, parent, status, state }) => `${parent} ${label ?? id} ${status} ${state}`)
+    .toSorted();
+}
+
+const CART = [
+  'shop cart running empty',
+  'shop/cart socket running active',
+  'shop/cart up running waiting',
+];
+
+describe('rewound, with a real log', () => {
+  it.each(['temporary', 'permanent'])(
+    'has the first states of a %s machine that crashed later, and of its children',
+    async (restart) => {
+      await using tree = await startTestTree({ id: 'shop', type: 'supervisor', children: [] });
+      const recorder = new Recorder(tree);
+      await tree.startChild('shop', { id: 'cart', logic: cart, restart });
+      for (const type of ['add', 'drop']) tree.send('shop/cart', { type });
+      await tree.settle();
+      expect(beforeAdd(recorder.all())).toEqual(['null shop running running', ...CART]);
+    },
+  );
+
+  it('has an app that disconnected later, and its actors', () => {
+    const [trees, app] = [new Trees(), new AppSource('shop', () => {})];
+    const recorder = new Recorder(trees);
+    trees.add(app);
+    app.take({ type: 'chart', key: 'cart', chart: chartOf(cart) });
+    const step = (path, value) =>
+      app.take({ type: 'step', path, status: 'active', value, tags: [], taken: [] });
+    app.take({ type: 'start', path: 'cart', chart: 'cart' });
+    app.take({ type: 'start', path: 'cart/up', chart: 'cart' });
+    app.take({ type: 'start', path: 'cart/0.cart', src: 'socket' });
+    step('cart/up', 'waiting');
+    step('cart', 'empty');
+    app.take({ type: 'event', path: 'cart', event: 'add' });
+    step('cart', 'filled');
+    recorder.audit('shop', 'disconnected');
+    trees.remove('shop');
+    expect(beforeAdd(recorder.all())).toEqual(['null shop running connected', ...CART]);
   });
 });
