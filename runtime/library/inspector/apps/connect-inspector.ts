@@ -1,5 +1,6 @@
 /** The app's side of `inspect listen`. This module and its imports need only `WebSocket`. */
 import type { InspectionEvent } from 'xstate';
+import { checkOptions } from '../../../system/check-options.ts';
 import { APPS_PORT, LOOPBACK } from './frames.types.ts';
 import { Reporter } from './reporter.ts';
 
@@ -29,6 +30,7 @@ const observers = new Map<string, (seen: InspectionEvent) => void>();
 export function connectInspector(
   options: ConnectInspectorOptions = {},
 ): (event: InspectionEvent) => void {
+  checkOptions('connectInspector', options, { url: true, name: true, allowSend: true });
   const { url = `ws://127.0.0.1:${APPS_PORT}`, name = 'app', allowSend = false } = options;
   if (!/^wss?:\/\/[^/]/.test(url))
     throw new TypeError(`The url of connectInspector must look like ws://127.0.0.1:${APPS_PORT}.`);
