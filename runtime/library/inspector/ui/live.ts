@@ -15,6 +15,7 @@ import {
   appsUrl,
   hasCluster,
   hasMesh,
+  hasOnlyApps,
   lastSeenMs,
   isLive,
   isPauseWanted,
@@ -175,6 +176,7 @@ function open(): void {
 
 /** A restarted program usually listens on another port, so the page cannot tell that it is back. */
 export function reconnectAdvice(): string {
+  if (hasOnlyApps.peek()) return 'Run `inspect listen` again, and open the new link.';
   const { linkCommand, isLinkFromScript } = ui.peek();
   const advice = `After a restart, open the new link that your script or \`${linkCommand}\` prints.`;
   if (!isLinkFromScript || followsRestarts()) return advice;

@@ -19,7 +19,7 @@ export function eventName(type: string): string {
 
 /** Says which event led to a state: `after open`. A timer's name already has that form. */
 export const afterEvent = (name: string): string =>
-  eventName(name).replace(/^(?:after )?/, 'after ');
+  name === '(first seen)' ? 'when first seen' : eventName(name).replace(/^(?:after )?/, 'after ');
 
 /**
  * Returns the text of a log row. For a crash in an older recording, it extracts the error message.
@@ -39,6 +39,10 @@ export const shortState = (state: string): string =>
 
 /** Returns an actor's display name. */
 export const nameOf = ({ id, label }: ActorRow): string => label ?? id;
+
+/** Puts the parent's id before an actor's name: `order/7`. */
+export const withParent = (path: string, name: string): string =>
+  [...path.split('/').slice(-2, -1), name].join('/');
 
 /** Shortens a path to its last two segments. */
 export function shortPath(path: string): string {

@@ -164,6 +164,20 @@ export const isOver = computed(
   () => !isLive.value && liveActors.value.has(endedTree.value?.path ?? ''),
 );
 
+/** Whether the inspector has no tree, as with `inspect listen`. */
+export const hasOnlyApps = computed(
+  () =>
+    appsUrl.value !== undefined &&
+    liveActors.value.values().every(({ parent, kind }) => parent !== null || kind === 'app'),
+);
+
+const loggedLabels = computed(
+  () => new Map(log.value.filter(({ label }) => label).map(({ path, label }) => [path, label])),
+);
+/** Returns an actor's label, even after it has left the tree. */
+export const labelAt = (path: string): string | undefined =>
+  actors.peek().get(path)?.label ?? loggedLabels.peek().get(path);
+
 export const filterTest = computed(() =>
   route.value.filter === '' ? undefined : filterOf(route.value.filter),
 );

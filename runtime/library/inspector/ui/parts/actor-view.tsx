@@ -20,7 +20,7 @@ import {
   whyAbsent,
   shownActors,
 } from '../store.ts';
-import { eventName, nameOf, counted, shortState } from '../names.ts';
+import { eventName, nameOf, counted, shortState, withParent } from '../names.ts';
 import type { ActorDetails, ActorRow } from '../wire.types.ts';
 import { isEndedGroup, overviewOf } from '../tree-rows.ts';
 import { ChartFrame } from './chart/chart-frame.tsx';
@@ -211,7 +211,7 @@ function List({ title, rows, count }: ListProps) {
         {rows.map((row) => (
           <li key={row.path}>
             <a href={linkTo('actors', row.path)} title={row.path}>
-              {nameOf(row)}
+              {withParent(row.path, nameOf(row))}
             </a>
             <span class="soft mono">{shortState(row.state || row.status)}</span>
             <span class="soft tally">{count(row)}</span>

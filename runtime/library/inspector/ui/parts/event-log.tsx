@@ -10,6 +10,7 @@ import {
   hasTimers,
   isPaused,
   linkTo,
+  labelAt,
   log,
   lowerTab,
   moments,
@@ -18,7 +19,7 @@ import {
 } from '../store.ts';
 import { logFilterOf } from '../filter.ts';
 import { isHealthCheck, isInternal, isTimerNoise } from '../tree-rows.ts';
-import { clock, counted, due, lineText, nameOf, shortPath } from '../names.ts';
+import { clock, counted, due, lineText, shortPath, withParent } from '../names.ts';
 import type { LogKind, LogRow } from '../wire.types.ts';
 import { openRecording } from '../api.ts';
 import { Empty, useWindow } from './panel.tsx';
@@ -58,10 +59,8 @@ const isRestartLine = ({ kind, path }: LogRow): boolean => kind === 'restart' &&
 
 /** Returns the display name of the actor at a path, prefixed with its parent. */
 const displayName = (path: string): string => {
-  const row = actors.peek().get(path);
-  const above = path.split('/').at(-2);
-  if (row?.label !== undefined && above !== undefined) return `${above}/${nameOf(row)}`;
-  return shortPath(path);
+  const label = labelAt(path);
+  return label !== undefined && path.includes('/') ? withParent(path, label) : shortPath(path);
 };
 
 /** The timestamp links to that point in time if a snapshot of it is available. */

@@ -362,7 +362,7 @@ function Field({ name, value, before, isChanged }: FieldProps) {
   const isList = Array.isArray(value);
   const { size, omitted, rows } = collectionOf(value);
   return (
-    <details class={classes} title={title} open>
+    <details class={classes} title={title} open={omitted === 0}>
       <summary>
         <b>{name}</b>
         <span class="soft"> {isList || omitted > 0 ? counted(size, 'item') : ''}</span>

@@ -1,6 +1,7 @@
 import { useEffect, useState } from 'preact/hooks';
 import {
   endedTree,
+  hasOnlyApps,
   isOver,
   sending,
   lastSeenMs,
@@ -57,8 +58,8 @@ function ConnectionLost() {
     <p class="offer bad" role="alert">
       <Icon name="warning" />
       <span>
-        {route.value.server ?? title.value} is not responding. Showing data from{' '}
-        {timeOfDay(lastSeenMs.value)}. Retrying every second.
+        {route.value.server ?? (hasOnlyApps.value ? 'The inspector' : title.value)} is not
+        responding. Showing data from {timeOfDay(lastSeenMs.value)}. Retrying every second.
         {!login.value && route.value.server === undefined && (
           <Hint text={` ${reconnectAdvice()}`} />
         )}

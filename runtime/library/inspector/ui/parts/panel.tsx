@@ -117,6 +117,7 @@ export function useWindow(
   readonly box: RefObject<HTMLDivElement | null>;
   readonly first: number;
   readonly last: number;
+  readonly height: number;
   readonly onScroll: () => void;
 } {
   const box = useRef<HTMLDivElement>(null);
@@ -133,5 +134,5 @@ export function useWindow(
   }, []);
   const first = Math.max(0, Math.floor(viewport.top / rowHeight) - 8);
   const last = Math.min(count, Math.ceil((viewport.top + viewport.height) / rowHeight) + 8);
-  return { box, first, last, onScroll: measure };
+  return { box, first, last, height: viewport.height, onScroll: measure };
 }

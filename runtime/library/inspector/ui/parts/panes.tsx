@@ -8,7 +8,7 @@ effect(() => void document.body.classList.toggle('maximised', isMaximised.value)
 /** A pane starts with `share` of the window. `sign` is 1 if the pane grows as its divider moves right or down. */
 const PANES = {
   side: { label: 'Width of the sidebar', axis: 'x', sign: 1, share: 0.24, least: 220 },
-  tree: { label: 'Height of the actor tree', axis: 'y', sign: 1, share: 0.36, least: 90 },
+  tree: { label: 'Height of the actor tree', axis: 'y', sign: 1, share: 0.42, least: 90 },
   log: { label: 'Height of the event log', axis: 'y', sign: -1, share: 0.21, least: 46 },
   sequence: {
     label: 'Height of the diagram',

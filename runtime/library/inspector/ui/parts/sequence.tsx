@@ -1,6 +1,6 @@
 import { useEffect, useRef } from 'preact/hooks';
-import { actors, pin, route } from '../store.ts';
-import { clock, lineText, nameOf, shortPath, shortState } from '../names.ts';
+import { labelAt, pin, route } from '../store.ts';
+import { clock, lineText, shortPath, shortState } from '../names.ts';
 import { OTHERS, sequenceOf, type Message } from '../sequence-rows.ts';
 import type { LogRow } from '../wire.types.ts';
 import { Empty } from './panel.tsx';
@@ -88,10 +88,9 @@ interface HeadProps {
 }
 
 function Head({ lane, left, isPinned }: HeadProps) {
-  const row = actors.value.get(lane);
   return (
     <span class={lane === OTHERS ? 'head others' : 'head'} style={{ left: `${left}px` }}>
-      <span title={lane}>{row?.label === undefined ? shortPath(lane) : nameOf(row)}</span>
+      <span title={lane}>{labelAt(lane) ?? shortPath(lane)}</span>
       {isPinned && (
         <IconButton
           icon="cross"

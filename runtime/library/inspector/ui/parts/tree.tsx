@@ -133,7 +133,7 @@ const bottomOf = ({ scrollTop, clientHeight }: HTMLElement): number => scrollTop
 export function Tree() {
   const whyNone = appsUrl.value ? 'No app is connected' : 'Loading the tree…';
   const allRows = rows.value;
-  const { box, first, last, onScroll } = useWindow(allRows.length, ROW_HEIGHT);
+  const { box, first, last, height, onScroll } = useWindow(allRows.length, ROW_HEIGHT);
   const subject = selectedPath.value;
   const { filter } = route.value;
   const exists = subject !== null && actors.value.has(subject);
@@ -150,7 +150,7 @@ export function Tree() {
     // Scroll by one row for keyboard navigation, and centre the row after a longer jump.
     if (distance > ROW_HEIGHT) current.scrollTop = top - current.clientHeight / 2;
     else current.scrollTop += top < current.scrollTop ? -distance : distance;
-  }, [subject, filter, exists]);
+  }, [subject, filter, exists, height]);
 
   return (
     <section class={`panel tree ${isPaused.value ? 'still' : ''}`} aria-label="Supervision tree">
@@ -183,7 +183,7 @@ export function Tree() {
       {hasCluster.value && (
         <p class="foot">
           <button type="button" class="link" onClick={() => go({ page: 'cluster', subject: null })}>
-            Find keyed actors that are asleep or in another process
+            Find other keyed actors
           </button>
         </p>
       )}

@@ -105,6 +105,10 @@ describe('names', () => {
 });
 
 describe('afterEvent', () => {
+  it('names no event for the state in which an actor was found', () => {
+    expect(afterEvent('(first seen)')).toBe('when first seen');
+  });
+
   it('says "after" once, and gives the exact delay', () => {
     expect(['open', 'after 1500 ms', 'xstate.after.1500.door.open'].map(afterEvent)).toEqual([
       'after open',

@@ -200,11 +200,12 @@ function transitionClasses(one: ChartTransition, { light, touched }: Paint): str
 function Count({ box, count }: { readonly box: Box; readonly count: number | undefined }) {
   if (count === undefined) return null;
   const width = 12 + String(count).length * 7;
-  const x = box.x + box.width - width / 2 - 2;
+  // Arrows end on the sides of a state, so the badge covers only its corner.
+  const x = box.x + box.width - 5;
   return (
     <g class="standing">
-      <rect x={x} y={box.y - 8} width={width} height={16} rx={8} />
-      <text x={x + width / 2} y={box.y + 3.5} text-anchor="middle">
+      <rect x={x} y={box.y - 12} width={width} height={16} rx={8} />
+      <text x={x + width / 2} y={box.y - 0.5} text-anchor="middle">
         {count}
       </text>
     </g>
