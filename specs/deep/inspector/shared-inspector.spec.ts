@@ -48,7 +48,9 @@ describe('the inspected trees of a process', () => {
 
     const unused = one.inspector.invite();
     await one.stop();
-    await page.first(is('delta', ({ ended }) => ended?.[0]?.endedFrom === 'house/door'));
+    await page.first(
+      is('delta', ({ ended }) => ended?.some(({ endedFrom }) => endedFrom === 'house/door')),
+    );
     expect((await get('/api/tree')).map(({ path }) => path)).toEqual(['house~2', 'house~2/door']);
     expect((await redeem(unused)).status).toBe(401);
     await two.stop();
