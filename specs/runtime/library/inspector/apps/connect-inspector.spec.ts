@@ -235,6 +235,29 @@ describe('connectInspector', () => {
     expect((await at.details(previous)).status).toBe('crashed');
   });
 
+  it("keeps an app's paused moment for an actor that is selected later, until the page resumes", async () => {
+    const actor = start(cart, at.connect('paused'));
+    await at.details('paused/cart/till');
+    const heldItems = async () => {
+      at.page.seen.length = 0;
+      at.page.send({ type: 'watch', path: 'paused/cart' });
+      const { details } = await at.page.first(
+        ({ type, path }) => type === 'held' && path === 'paused/cart',
+      );
+      return details.context.items;
+    };
+
+    for (const items of [0, 1]) {
+      at.page.seen.length = 0;
+      at.page.send({ type: 'pause', isOn: true });
+      await at.page.first(({ type }) => type === 'paused');
+      actor.send({ type: 'add' });
+      await at.details('paused/cart', ({ context }) => expect(context.items).toBe(items + 1));
+      expect(await heldItems()).toBe(items);
+      at.page.send({ type: 'pause', isOn: false });
+    }
+  });
+
   it('adopts the actors of a system that is already running', async () => {
     const actor = start(cart, undefined);
     actor.system.inspect(at.connect('late'));
