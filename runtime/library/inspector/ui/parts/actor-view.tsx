@@ -242,9 +242,9 @@ function Overview({ app }: { readonly app?: string }) {
           <>
             <Figure name="supervisors" value={String(all.supervisors)} />
             <Figure name="restarts" value={String(restarts)} isHot={restarts > 0} />
-            <Figure name="crashed" value={String(crashed)} isHot={crashed > 0} />
           </>
         )}
+        <Figure name="crashed" value={String(crashed)} isHot={crashed > 0} />
       </dl>
       <div class="lists">
         <List

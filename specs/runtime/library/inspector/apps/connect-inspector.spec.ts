@@ -286,6 +286,19 @@ describe('connectInspector', () => {
     },
   );
 
+  it('sends the timers of an actor that is not selected, but runs none of its guards', async () => {
+    const { messages, inspect, has } = await wire();
+    const actor = start(cart, inspect);
+    for (const type of ['add', 'pay']) actor.send({ type });
+    await has('"waits"');
+    const frames = messages.flatMap((message) => JSON.parse(message));
+    expect(frames.find(({ type }) => type === 'waits')).toEqual({
+      type: 'waits',
+      path: 'cart',
+      timers: [{ event: 'xstate.after.60000.cart.paid', inMs: expect.any(Number) }],
+    });
+  });
+
   it('ignores the events and the nonsense of another program on the port', async () => {
     const { server, inspect, has } = await wire();
     const actor = start(cart, inspect);
