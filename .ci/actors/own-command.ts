@@ -1,6 +1,6 @@
 /** `mesh` before a subcommand that `mycelium-actors` has too, also across a line break in a comment. */
 const SHARED_COMMAND =
-  /(?<=[`'"(>]|: )mesh(?=[\s*]+(?:cluster|journal|machine(?! ls)|inspect open|explain|help|--help)\b)/g;
+  /(?<=[`'"(>]|: )mesh(?=[\s*]+(?:cluster|journal|machine(?! ls)|inspect (?:open|listen)|explain|help|--help)\b)/g;
 
 /** A setting of the platform, followed by its equivalent in a script. */
 const PLATFORM_SETTING = /(?:\b\w+ in mesh\.toml|--allow-send) \((`[^`]+`) in a script\)/g;

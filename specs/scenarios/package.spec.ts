@@ -224,7 +224,10 @@ describe('mycelium-actors', registry, () => {
       return JSON.parse(loaded.stdout).filter((url) => !url.includes('/xstate/'));
     };
     expect((await filesLoadedBy('mycelium-actors')).length).toBeLessThan(30);
-    expect((await filesLoadedBy('mycelium-actors/client')).join()).not.toMatch(/node:|core-/);
+    const client = await filesLoadedBy('mycelium-actors/client');
+    expect(client.join()).not.toContain('node:');
+    // It shares a few helpers with the supervisor, whose core has over 400 kB.
+    expect(client.reduce((sum, url) => sum + statSync(new URL(url)).size, 0)).toBeLessThan(200_000);
 
     const pages = globSync(join(modules, 'mycelium-actors/{README,docs/**/*}.md'));
     expect(pages).toContain(join(modules, 'mycelium-actors/docs/api/testing.md'));
