@@ -177,6 +177,7 @@ const ROWS: readonly Row[] = [
   ['inspect --port 99999', USAGE, EXIT.usage],
   ['inspect record --for soon', USAGE, EXIT.usage],
   ['inspect record --for 1s -o junk', 'MESH_ERR_CLI_OUTPUT', EXIT.failed],
+  ['inspect listen --port 99999', USAGE, EXIT.usage],
   ['inspect open absent.jsonl', 'MESH_ERR_INSPECT_RECORDING', EXIT.failed],
   ['inspect open junk', 'MESH_ERR_INSPECT_RECORDING', EXIT.failed],
   ['send mesh/worker-pool junk', USAGE, EXIT.usage],

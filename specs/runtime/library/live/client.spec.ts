@@ -1,3 +1,4 @@
+import { writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import { build } from 'rolldown';
@@ -5,6 +6,7 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { waitFor } from 'xstate';
 import { connect } from '../../../../runtime/library/live/client.ts';
 import { startRooms } from '../../../support/keyed/rooms.ts';
+import { scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
 import { runScript } from '../../../support/script.ts';
 
@@ -19,9 +21,10 @@ afterEach(() => void vi.useRealTimers());
 
 describe('connect', () => {
   it('is under 8 KB when bundled and gzipped', async () => {
-    const input = fileURLToPath(
-      new URL('../../../../runtime/library/live/client.ts', import.meta.url),
-    );
+    const client = new URL('../../../../runtime/library/live/client.ts', import.meta.url);
+    using folder = scratch();
+    const input = folder.file('page.js');
+    writeFileSync(input, `export { connect } from ${JSON.stringify(fileURLToPath(client))};`);
     const options = { input, platform: 'browser', write: false, output: { minify: true } };
     const [{ code, imports }] = (await build(options)).output;
     expect(imports).toEqual([]);
