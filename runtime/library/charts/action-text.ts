@@ -72,7 +72,7 @@ function triggerText(one: ChartTransition, node: AnyStateNode, target?: AnyState
   const [, done = node.id] = /^xstate\.done\.state\.(.*)/.exec(event) ?? [];
   if (done !== node.id) return `done(#${done})`;
 
-  // Invocations of one actor are told apart by their position.
+  // Invocations of the same actor are numbered by position.
   const invoked = node.invoke.find(
     ({ id }) => event.replace(/^xstate\.\w+\.(actor\.)?/, '') === id,
   );

@@ -183,7 +183,7 @@ async function inspectorOf(
   };
 }
 
-/** Starts an inspector that shows only apps. `onProblem` is told why an app was refused. */
+/** Starts an inspector that shows only apps. `onProblem` gets the reason why an app was refused. */
 export async function startListening(
   options: Required<Pick<InspectorOptions, 'listen' | 'allowSend'>>,
   onProblem: (text: string) => void,

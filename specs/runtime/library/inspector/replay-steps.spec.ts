@@ -143,7 +143,7 @@ describe('replaySteps after an edit', () => {
     const all = transitionsIn(walk(before, { transition: '' }).chart.root);
     return walk(after, ...steps.map((step) => ({ ...step, known: knownTo(step, all) })));
   };
-  const [GONE, UNCLEAR] = ['no longer exists', 'cannot be told'];
+  const [GONE, UNCLEAR] = ['no longer exists', 'matches several transitions'];
 
   it.each([
     ['an insertion above', 'g>x >y', 0, 'h>z g>x >y', 1],

@@ -69,7 +69,7 @@ export function relocate(
     );
     if (found.length === 1) return found.map((one) => one.id);
 
-    const fate = found.length > 0 ? 'cannot be told from another one' : 'no longer exists';
+    const fate = found.length > 0 ? 'matches several transitions' : 'no longer exists';
     if (subject) problem ??= `${subject} ${fate}.`;
     return [];
   };
