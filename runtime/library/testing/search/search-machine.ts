@@ -35,6 +35,13 @@ import { Steps, pathTo, type Stimulus, type Visit } from './steps.ts';
 import { Stimuli, actorNameOf } from './stimuli.ts';
 import { Variants } from './variants.ts';
 
+declare module './steps.ts' {
+  interface Visit {
+    /** The identity of the state that it reaches. Only the first visit with a key is continued. */
+    key?: string;
+  }
+}
+
 /** In units of `Steps.cost`: one short search, the last search, all rounds, and judging failures. */
 const WORK = { short: 500, long: 8_000, rounds: 16_000, judging: 4_000 };
 /** The paths that are examined for one missed transition, or for one kind of failure. */
@@ -250,9 +257,13 @@ class Search {
   }
 
   run(coverage?: ModelCoverage): Findings {
-    let round = this.#search(WORK.short);
+    let round = this.#search(
+      WORK.short,
+      this.#model.guess === false ? this.#model.statesMax : undefined,
+    );
     while (this.#steps.cost < WORK.rounds && this.#improve(round)) round = this.#search(WORK.short);
-    if (!round.isComplete) round = this.#search(WORK.long, this.#model.statesMax);
+    if (!round.isComplete && this.#model.guess !== false)
+      round = this.#search(WORK.long, this.#model.statesMax);
     if (!round.isComplete && this.#improve(round, this.#steps.cost + WORK.judging))
       round = this.#search(WORK.long, this.#model.statesMax);
     const { covered, states, isComplete } = round;
@@ -458,6 +469,7 @@ class Search {
     };
     const queue: { readonly visit: Visit; readonly isNew: boolean }[] = [];
     const start = steps.cost;
+    let characters = 0;
 
     const add = (visit: Visit): void => {
       const { state, taken, fault, before } = visit;
@@ -472,9 +484,11 @@ class Search {
 
       const key =
         stateKey(state, model) + [...visit.ended].sort().join() + (visit.awaited?.length ?? '');
+      visit.key = key;
       steps.cost += key.length / 2_000;
       if (keys.has(key)) return;
       keys.add(key);
+      characters += key.length;
       round.states = keys.size;
       if (round.states > (statesMax ?? Infinity))
         throw new Error(
@@ -486,7 +500,8 @@ class Search {
     const drain = (): void => {
       for (const { visit, isNew } of queue) {
         const state = visit.state as AnyMachineSnapshot;
-        const spent = statesMax === undefined ? (steps.cost - start) / work : 0;
+        const isSmall = model.guess === false && keys.size <= 5_000 && characters <= 20e6;
+        const spent = statesMax === undefined && !isSmall ? (steps.cost - start) / work : 0;
         const isWorthIt = [
           spent < 1.5 && hasNewGuardedValue(guardedPart(state)),
           spent < 0.5 && hasNewValue(state),
