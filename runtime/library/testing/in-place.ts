@@ -7,26 +7,29 @@ import type { AnyMachineSnapshot } from 'xstate';
  * `restore` undoes such changes to `context` and `others`, and gives the new state its own copy.
  */
 export function protect(context: unknown, ...others: unknown[]) {
-  const own = partsOf(context);
-  const parts = others.length > 0 ? partsOf(others, new Map(own)) : own;
-  const changedIn = (some: typeof parts) =>
-    [...some].filter(([part, content]) => !isSame(contentOf(part), content));
+  const parts = partsOf(context);
+  const { size } = parts;
+  for (const other of others) partsOf(other, parts);
 
-  /** Names the first field of the context that has changed. Call it before `restore`. */
-  const changedField = (): string | undefined => {
-    const [[part] = []] = changedIn(own);
-    if (!part) return undefined;
-    const field = own.get(context as object)?.find(([, value]) => partsOf(value).has(part));
-    return field && part !== context ? `context.${String(field[0])}` : 'context';
-  };
+  const shared = {
+    size,
+    /** The first field of the context that `restore` has found changed. */
+    changedField: undefined as string | undefined,
+    restore(this: void, state?: AnyMachineSnapshot): AnyMachineSnapshot | undefined {
+      const changed: [object, Content][] = [];
+      parts.forEach((content, part) => holds(part, content) || changed.push([part, content]));
+      const [[first] = []] = changed;
+      if (!first) return state;
 
-  const restore = (state?: AnyMachineSnapshot): AnyMachineSnapshot | undefined => {
-    const changed = changedIn(parts);
-    const copy = state && changed.length > 0 ? { ...state, context: copyOf(state.context) } : state;
-    for (const [part, content] of changed) fill(part, content);
-    return copy;
+      const copy = state && { ...state, context: copyOf(state.context) };
+      for (const [part, content] of changed) fill(part, content);
+      const field = parts.get(context as object)?.find(([, value]) => partsOf(value).has(first));
+      if (first === context) shared.changedField = 'context';
+      else if (field) shared.changedField = `context.${String(field[0])}`;
+      return copy;
+    },
   };
-  return { size: own.size, changedField, restore };
+  return shared;
 }
 
 export const inPlaceWarning = (machine: string, event: string, field: string): string =>
@@ -50,6 +53,21 @@ const contentOf = (part: object): Content =>
 const isSame = (a: Content, b: Content): boolean =>
   a.length === b.length &&
   a.every(([key, value], at) => key === b[at]?.[0] && Object.is(value, b[at]?.[1]));
+
+/** Every step checks every part, so this avoids listing the content again. */
+function holds(part: object, content: Content): boolean {
+  if (part instanceof Map || part instanceof Set) return isSame(contentOf(part), content);
+  if (Array.isArray(part) && part.length === content.length)
+    return content.every((entry, at) => Object.is(entry[1], part[at]));
+
+  const keys = Object.keys(part);
+  return (
+    keys.length === content.length &&
+    keys.every(
+      (key, at) => key === content[at]?.[0] && Object.is(content[at][1], part[key as never]),
+    )
+  );
+}
 
 /** The plain objects and collections in `value`, with what they hold now. */
 export function partsOf(value: unknown, parts = new Map<object, Content>()): Map<object, Content> {

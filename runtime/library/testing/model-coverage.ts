@@ -1,7 +1,6 @@
 /** Counts how often each transition of a machine is taken during exploration or tests. */
 import {
   createEmptyActor,
-  type AnyActorRef,
   type AnyMachineSnapshot,
   type AnyStateMachine,
   type EventObject,
@@ -9,17 +8,16 @@ import {
   type InspectionEvent,
 } from 'xstate';
 import { serialize } from '../../../machines/kernel/serialize.ts';
-import {
-  activeNodesOf,
-  setInspector,
-  setParent,
-  transitionsIn,
-} from '../../../supervisor/xstate/internals.ts';
+import { activeNodesOf, setParent, transitionsIn } from '../../../supervisor/xstate/internals.ts';
 import { chartOf, triggerOf, transitionIdOf, type Chart } from '../charts/chart.ts';
 import { coverageOf, writeCoverage, type Coverage } from '../charts/coverage.ts';
 import { protect } from './in-place.ts';
 import { pinnedFrom } from './pinned.ts';
+import { SESSION_ID, observeStep } from './take-step.ts';
 import { deadTransitions, transitionsOf, whyMissed } from './uncovered.ts';
+
+export { EndlessStep } from './search/watchdog.ts';
+export { SESSION_ID, observeStep };
 
 /** The transition counts of one machine. */
 export class ModelCoverage {
@@ -144,15 +142,6 @@ export function handlerOf(
   }
 }
 
-/** A step with more microsteps than this is taken to be endless, unless the machine has its own limit. */
-export const MICROSTEPS_MAX = 10_000;
-
-export class EndlessStep extends Error {
-  constructor(why: string) {
-    super(`The step never ends: ${why}`);
-  }
-}
-
 /** Undefined if the machine starts. Older versions of XState throw the error, and newer ones return it. */
 export function startFailure(
   machine: AnyStateMachine,
@@ -166,9 +155,6 @@ export function startFailure(
     return { error };
   }
 }
-
-/** Each step has its own scope, but they all belong to one actor. */
-export const SESSION_ID = 'x:0';
 
 const nothing = (): void => undefined;
 
@@ -196,21 +182,4 @@ export function inertScope(
   const { id, sessionId, system } = self;
   const effects = { defer: nothing, emit: nothing, stopChild: nothing, actionExecutor: nothing };
   return { self, id, sessionId, system, logger: nothing, ...effects };
-}
-
-/** Reports what `self` does in its next step, and throws `EndlessStep` in one that does not end. */
-export function observeStep(self: AnyActorRef, inspect: (seen: InspectionEvent) => void): void {
-  let microsteps = 0;
-  setInspector(self.system, (seen) => {
-    if (seen.type === '@xstate.microstep' && ++microsteps > MICROSTEPS_MAX) {
-      const { machine, value } = seen.snapshot as AnyMachineSnapshot;
-      if (machine.config.options?.maxIterations === undefined)
-        throw new EndlessStep(
-          `after ${MICROSTEPS_MAX} eventless transitions or raised events, the machine is in ${JSON.stringify(value)}. ` +
-            "Break the loop, or set the machine's `options.maxIterations` if the loop is finite.",
-        );
-    }
-    // A child machine reports the steps of its own start to the same system.
-    if (seen.actorRef === self) inspect(seen);
-  });
 }

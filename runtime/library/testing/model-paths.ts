@@ -220,8 +220,9 @@ function explore(machine: AnyStateMachine, options: ModelOptions<AnyStateMachine
   const mutated = new Set<string>();
   const compute = (from: AnyMachineSnapshot, event: EventObject): AnyMachineSnapshot => {
     const shared = audit && protect(from.context);
-    const to: AnyMachineSnapshot = machine.transition(from, event, inertScope(from, id));
-    const field = shared?.changedField();
+    const real = machine.transition(from, event, inertScope(from, id));
+    const to: AnyMachineSnapshot = shared?.restore(real) ?? real;
+    const field = shared?.changedField;
     if (field && mutated.size < mutated.add(field).size)
       warn(inPlaceWarning(machine.id, eventName(from, event), field));
     if (!awaited.get(from)?.length) return checkInvariants(to, options);

@@ -7,7 +7,7 @@ import { fromCallback, fromPromise } from '../../../../supervisor/xstate/five.ts
 import { parentOf } from '../../../../supervisor/xstate/internals.ts';
 import { isMachine } from '../../../../supervisor/xstate/shape.ts';
 import { chartError } from '../../charts/errors.ts';
-import { MICROSTEPS_MAX } from '../model-coverage.ts';
+import { MICROSTEPS_MAX } from '../search/watchdog.ts';
 
 /** Receives the effects of a machine copy. */
 export interface EffectSink {

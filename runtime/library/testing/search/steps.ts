@@ -1,26 +1,20 @@
 /** Takes single steps of a machine without effects, and checks the state that each one reaches. */
-import type { AnyActor, AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
-import {
-  activeNodesOf,
-  setIdGenerator,
-  transitionsIn,
-} from '../../../../supervisor/xstate/internals.ts';
-import { internals } from '../../../../supervisor/xstate/shape.ts';
-import { transitionIdOf } from '../../charts/chart.ts';
-import { isPromiseLogic } from '../explore/stubs.ts';
-import { copyOf, protect } from '../in-place.ts';
-import { EndlessStep, handlerOf, inertScope } from '../model-coverage.ts';
+import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
+import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
+import { copyOf } from '../in-place.ts';
+import { handlerOf } from '../model-coverage.ts';
 import { checkInvariants } from '../invariants.ts';
 import { fieldsOf, type AnyModel } from '../model-paths.ts';
 import { pinned, type Moment } from '../pinned.ts';
 import { awaitedAfter, mayOccur } from '../start-with.ts';
+import { takeStep } from '../take-step.ts';
 import type { Guess, Guesser, Spied } from './guesser.ts';
 import { learnFromAction, learnFromContext } from './shape.ts';
-import { watched } from './watchdog.ts';
+import { EndlessStep } from './watchdog.ts';
 
 /** Watching a step costs more than taking it, so only the first steps with each event type and shape are watched. */
 const WATCHED_MAX = 8;
-export const INIT = 'xstate.init';
+export { INIT } from '../take-step.ts';
 
 /** What is sent to the machine. The start is an `xstate.init` event with the input. */
 export interface Stimulus {
@@ -83,8 +77,6 @@ export class Steps {
   readonly #counts = new Map<string, number>();
   /** An endless step is slow to find, so it stands for all later steps with its event type. */
   readonly #endless = new Map<string, Visit>();
-  /** XState's own counter depends on what else the process has run. */
-  #actors = 0;
 
   constructor(machine: AnyStateMachine, model: AnyModel, guesser: Guesser, nowMs: number) {
     this.#machine = machine;
@@ -123,20 +115,15 @@ export class Steps {
       ended,
     };
     const from = before?.state;
-    const shared = protect(from?.context ?? this.#machine.config.context, !spied && event);
     const key = `${kind} ${guess?.shape.summary()}`;
     const count = this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1).get(key) ?? 0;
-    const compute = () => this.#compute(visit, from, count <= WATCHED_MAX);
-    pinned(moment, spied ? () => withClonableProxies(compute) : compute);
+    const compute = () => this.#compute(visit, count <= WATCHED_MAX, spied !== undefined);
+    if (spied) withClonableProxies(compute);
+    else compute();
     if (before && visit.fault?.error instanceof EndlessStep) this.#endless.set(kind, visit);
-    const { state } = visit;
-    if (!spied) visit.mutated = shared.changedField();
-    visit.state = shared.restore(state);
     const awaited = before ? before.awaited : this.#model.startWith;
     visit.awaited = visit.taken.length > 0 ? awaitedAfter(awaited, event.type) : awaited;
-    if (state && spied) learnFromContext(state.context, from?.context);
-    this.cost +=
-      1 + (from ? activeNodesOf(from).length : 0) / 12 + shared.size / 30 + visit.taken.length / 3;
+    if (visit.state && spied) learnFromContext(visit.state.context, from?.context);
     return visit;
   }
 
@@ -147,59 +134,65 @@ export class Steps {
     return visit as Visit;
   }
 
-  #compute(visit: Visit, from: AnyMachineSnapshot | undefined, isWatched: boolean): void {
-    const { event, taken } = visit;
-    const scope = inertScope(from, this.#model.id, (seen) => {
-      if (seen.type === '@xstate.microstep') taken.push(...transitionsIn(seen).map(transitionIdOf));
+  #compute(visit: Visit, isWatched: boolean, isSpied: boolean): void {
+    const { before, event, moment } = visit;
+    const from = before?.state;
+    const step = takeStep(this.#machine, from, event, {
+      moment,
+      id: this.#model.id,
+      isWatched,
+      onEnd: (state, { taken }) => checkState(visit, state, taken, this.#model),
     });
-    setIdGenerator(internals(scope.self), () => `x:${++this.#actors}`);
-    scope.actionExecutor = ({ type, params }) => {
+
+    visit.state = step.state;
+    visit.taken.push(...step.taken);
+    if (step.thrown) pinned(moment, () => fail(visit, step.thrown?.error));
+    if (step.missingActor !== undefined) visit.missingActor = step.missingActor;
+    if (step.readsChild) visit.readsChild = true;
+    if (!isSpied) visit.mutated = step.mutated;
+
+    for (const { type, params } of step.effects) {
       if (type === 'xstate.sendTo') visit.hasSent = true;
-      if (!type.startsWith('xstate.')) return;
+      if (!type.startsWith('xstate.')) continue;
       // Starting or stopping a timer or an actor makes its earlier end irrelevant.
       visit.ended.delete(Object(params).id ?? Object(params).sendId);
       learnFromAction(type, params as object);
-    };
-    const { get } = scope.system;
-    scope.system.get = (id) => get(id) ?? void (visit.missingActor = String(id));
-    const children = Object.values<AnyActor | undefined>(from?.children ?? {}).flatMap((child) =>
-      child && !isPromiseLogic(child.logic) ? child : [],
-    );
-    for (const child of children)
-      child.getSnapshot = () => {
-        visit.readsChild = true;
-        return Object.getPrototypeOf(child).getSnapshot.call(child);
-      };
-
-    const step = (): AnyMachineSnapshot =>
-      from
-        ? this.#machine.transition(from, event, scope)
-        : this.#machine.getInitialSnapshot(scope, event['input']);
-    runStep(visit, isWatched ? () => watched(step) : step, this.#model);
-    for (const child of children) Reflect.deleteProperty(child, 'getSnapshot');
+    }
+    this.cost +=
+      1 + (from ? activeNodesOf(from).length : 0) / 12 + step.size / 30 + visit.taken.length / 3;
   }
 }
 
 /** Sets the state that `step` returns, and the fault if it throws or its state is wrong. */
 export function runStep(visit: Visit, step: () => AnyMachineSnapshot, model: AnyModel): void {
-  const { event, taken, before } = visit;
-  const from = before?.state;
-  let kind: NonNullable<Visit['fault']>['kind'] = 'exception';
   try {
     const state = step();
-    if (!from && state.status === 'error') throw state.error;
+    if (!visit.before && state.status === 'error') throw state.error;
     visit.state = state;
-    if (state.status === 'error' || (from && taken.length === 0)) return;
-    kind = 'NaN';
+    checkState(visit, state, visit.taken, model);
+  } catch (error) {
+    fail(visit, error);
+  }
+}
+
+function checkState(visit: Visit, state: AnyMachineSnapshot, taken: string[], model: AnyModel) {
+  if (state.status === 'error' || (visit.before && taken.length === 0)) return;
+  let kind: NonNullable<Visit['fault']>['kind'] = 'NaN';
+  try {
     const [path] = fieldsOf(state.context, 'context', 5, true).find(isNaNField) ?? [];
     if (path !== undefined) throw new Error(`${path} is NaN.`);
     kind = 'invariant';
     checkInvariants(state, model);
   } catch (error) {
     visit.fault = { kind, error };
-    if (from && taken.length === 0)
-      taken.push(...handlerOf(from, event, error instanceof EndlessStep));
   }
+}
+
+function fail(visit: Visit, error: unknown): void {
+  const { event, taken, before } = visit;
+  visit.fault = { kind: 'exception', error };
+  if (before?.state && taken.length === 0)
+    taken.push(...handlerOf(before.state, event, error instanceof EndlessStep));
 }
 
 /** The real `structuredClone` throws on a proxy, which would hide how the copy is used. */

@@ -1,6 +1,14 @@
 /** Interrupts a step whose own code is in an endless loop, which a guessed value can cause. */
 import { Script, createContext } from 'node:vm';
-import { EndlessStep } from '../model-coverage.ts';
+
+/** A step with more microsteps than this is taken to be endless, unless the machine has its own limit. */
+export const MICROSTEPS_MAX = 10_000;
+
+export class EndlessStep extends Error {
+  constructor(why: string) {
+    super(`The step never ends: ${why}`);
+  }
+}
 
 const CPU_MAX_MS = 1_000;
 const script = new Script('step()');
