@@ -82,6 +82,10 @@ export interface ModelOptions<TMachine extends AnyStateMachine, Result = boolean
 /** The model of any machine. */
 export type AnyModel = Partial<ModelOptions<AnyStateMachine>> & {
   readonly guess?: boolean;
+  /** Whether a search leaves out the events that have no sample. */
+  readonly onlySamples?: boolean;
+  /** The time at which a search starts. */
+  readonly nowMs?: number;
   readonly startWith?: readonly string[] | undefined;
 };
 

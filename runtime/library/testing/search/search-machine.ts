@@ -219,7 +219,7 @@ class Search {
     // Data that was built from the real time only makes sense at that time.
     const data = keyOf([model.input, model.samples, model.outputs, config.context]);
     const isTimed = /\b\d{13}\b|\d{4}-\d\d-\d\d/.test(data) || 'clock' in Date;
-    const nowMs = isTimed ? Date.now() : FIXED_NOW_MS;
+    const nowMs = model.nowMs ?? (isTimed ? Date.now() : FIXED_NOW_MS);
     this.#machine = machine;
     this.#model = model;
     this.#readsParams = readsParams;

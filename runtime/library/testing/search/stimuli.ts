@@ -29,6 +29,7 @@ export class Stimuli {
       .concat(model.startWith ?? [])
       .filter(
         (one) =>
+          !model.onlySamples &&
           !one.startsWith('xstate.') &&
           !given.some(({ type }) => accepts(one, type) && one !== '*'),
       );
