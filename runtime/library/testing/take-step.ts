@@ -2,9 +2,9 @@
  * Takes one step of a machine without effects. The search, the behaviour file and the stepper all use it, so they
  * agree on what the machine sees: a parent, a system that has only its own children, ids, time and randomness.
  */
+import { types } from 'node:util';
 import {
   createEmptyActor,
-  type Actor,
   type AnyActor,
   type AnyActorRef,
   type AnyActorScope,
@@ -13,6 +13,7 @@ import {
   type AnyStateMachine,
   type InspectionEvent,
 } from 'xstate';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { isPromiseLogic } from '../../../supervisor/calls/call-policy.ts';
 import {
   setIdGenerator,
@@ -50,6 +51,7 @@ export interface StepOptions {
   readonly onBegin?: () => void;
   /** Called with the id of each transition, before XState selects the next ones. */
   readonly onTaken?: (id: string) => void;
+  readonly onEffect?: (effect: Effect) => void;
   /** Called last, at the step's moment and before its changes in place are undone. If it throws, so has the step. */
   readonly onEnd?: (state: AnyMachineSnapshot, step: TakenStep) => void;
 }
@@ -71,7 +73,7 @@ export interface TakenStep {
   size: number;
 }
 
-/** What the steps up to a state have left in its system. */
+/** What the steps up to a state have left behind. */
 interface Past {
   /** The number of actors so far. XState's own counter depends on what else the process has run. */
   actors: number;
@@ -81,6 +83,7 @@ interface Past {
 
 const pasts = new WeakMap<AnyMachineSnapshot, Past>();
 const PARENT = Object.assign(createEmptyActor(), { id: 'parent', send: nothing });
+const ABSENT = {};
 let running: TakenStep | undefined;
 
 function nothing(): void {}
@@ -91,6 +94,8 @@ export function takeStep(
   from: AnyMachineSnapshot | undefined,
   event: AnyEventObject,
   options: StepOptions,
+  /** For a second attempt, the numbers of the lookups that `forwardTo` makes. */
+  forwarded: readonly number[] = [],
 ): TakenStep {
   const step: TakenStep = {
     state: undefined,
@@ -103,18 +108,21 @@ export function takeStep(
     size: 0,
   };
   const past: Past = { actors: 0, stored: [] };
+  let lookups: Lookups | undefined;
   const run = (): void => {
     step.taken.length = step.effects.length = 0;
     Object.assign(past, from && pasts.get(from));
     options.onBegin?.();
 
-    const scope = scopeFor(step, past, from, event, options);
+    lookups = new Lookups(past, forwarded);
+    const scope = scopeFor(step, past, lookups, from, event, options);
     const state: AnyMachineSnapshot = from
       ? machine.transition(from, event, scope)
       : machine.getInitialSnapshot(scope, event['input']);
     // Older versions of XState throw the error of a start, and newer ones return it.
     if (!from && state.status === 'error') throw state.error;
     step.state = state;
+    lookups.nextAction();
     options.onEnd?.(state, step);
   };
 
@@ -129,92 +137,121 @@ export function takeStep(
   running = outer;
 
   step.state = shared.restore(step.state);
+  // Only the development build of XState refuses this. The next attempt gives that lookup a target.
+  const last = lookups?.count ?? 0;
+  const isRefused =
+    step.thrown && /forward event to undefined/.test(errorMessage(step.thrown.error));
+  if (isRefused && last > 0 && !forwarded.includes(last))
+    return takeStep(machine, from, event, options, [...forwarded, last]);
+
+  step.missingActor = lookups?.last;
   step.mutated = shared.changedField;
   step.size = shared.size;
   if (step.state && step.state !== from) pasts.set(step.state, past);
   return step;
 }
 
+/** The calls of `system.get` that find no actor, from which the target of a message follows. */
+class Lookups {
+  count = 0;
+  last: string | undefined;
+  readonly #past: Past;
+  readonly #forwarded: readonly number[];
+  /** The paths of the latest action that has any, and whether that is the current action. */
+  #paths: string[] = [];
+  #isCurrent = false;
+
+  constructor(past: Past, forwarded: readonly number[]) {
+    this.#past = past;
+    this.#forwarded = forwarded;
+  }
+
+  /** Returns whether `forwardTo` makes this lookup. */
+  add(path: string): boolean {
+    if (!this.#isCurrent) this.#paths = [];
+    this.#isCurrent = true;
+    this.#paths.push((this.last = path));
+    return this.#forwarded.includes(++this.count);
+  }
+
+  nextAction(): void {
+    if (this.#isCurrent) this.#past.stored = [...new Set([...this.#past.stored, ...this.#paths])];
+    this.#isCurrent = false;
+  }
+
+  /** Empty if the machine has looked up no absent actor. */
+  target(): string {
+    // An action computes its target last.
+    if (this.#isCurrent) return this.#paths.splice(0).at(-1) ?? '';
+    // `enqueueActions` looks up all its targets first, and `assign` may have stored one in an earlier step.
+    if (this.#paths.length > 1) return this.#paths.shift() ?? '';
+    return this.#paths[0] ?? this.#past.stored.join(' or ');
+  }
+}
+
 function scopeFor(
   step: TakenStep,
   past: Past,
+  lookups: Lookups,
   from: AnyMachineSnapshot | undefined,
   event: AnyEventObject,
-  { id = 'actor', sessionId = SESSION_ID, onTaken }: StepOptions,
+  { id = 'actor', sessionId = SESSION_ID, onTaken, onEffect }: StepOptions,
 ): AnyActorScope {
   const self = setParent(Object.assign(createEmptyActor(), { id, sessionId }), PARENT);
   if (from) self.getSnapshot = () => from;
   setIdGenerator(internals(self), () => `x:${++past.actors}`);
-  const onSeen = (seen: InspectionEvent): void => {
+  observeStep(self, (seen) => {
     if (seen.type !== '@xstate.microstep') return;
     for (const transition of transitionsIn(seen).map(transitionIdOf)) {
       step.taken.push(transition);
       onTaken?.(transition);
     }
-  };
-  observeStep(self, onSeen);
+  });
 
   const { system } = self;
   const spawned = system.get;
   /** The children that have left the system. One that reports its end has done so already. */
-  const stopped = new Set<unknown>();
-  if (/^xstate\.(done|error)\.actor\./.test(event.type))
-    stopped.add(from?.children[event['actorId']]);
+  const stopped: unknown[] = /^xstate\.(done|error)\.actor\./.test(event.type)
+    ? [from?.children[event['actorId']]]
+    : [];
+  system.get = (path) =>
+    spawned(path) ??
+    descendantsOf(from, stopped).find(({ systemId }) => systemId === path) ??
+    (lookups.add(String(path)) ? ABSENT : undefined);
 
-  /** The paths that the last action with such a lookup did not find. */
-  let absent: string[] = [];
-  let isNewAction = true;
-  system.get = (path) => {
-    const actor =
-      spawned(path) ?? descendantsOf(from, stopped).find((one) => one.systemId === path);
-    if (actor) return actor;
-    if (isNewAction) absent = [];
-    isNewAction = false;
-    absent.push((step.missingActor = String(path)));
-    if (!past.stored.includes(step.missingActor)) past.stored = [...past.stored, step.missingActor];
-    return undefined;
+  const stop = (child: AnyActor): void => {
+    for (const one of [child, ...descendantsOf(snapshotOf(child), stopped)])
+      if (one.system === system) unregister(internals(one));
+    stopped.push(child);
   };
 
   // `sendTo` replaces an undefined target with `self`. The only trace of that is a second read of `self`, after
   // the reads of `self` and `system` with which XState prepares every action.
-  const prepared = { isSelfLast: false };
-  const storedBefore = past.stored;
-  const targetOf = (): string => {
-    // An action computes its target last. `enqueueActions` looks up all its targets first.
-    const path = isNewAction ? (absent.length > 1 ? absent.shift() : absent[0]) : absent.at(-1);
-    if (!isNewAction) absent = [];
-    if (path === undefined) return past.stored.join(' or ');
-    if (!isNewAction && !storedBefore.includes(path))
-      past.stored = past.stored.filter((one) => one !== path);
-    return path;
-  };
+  let isSelfLast = false;
   const actionExecutor = (action: Effect): void => {
-    const params: { readonly targetId?: string } = Object(action.params);
-    if (
-      action.type === 'xstate.stopChild' &&
-      params instanceof (self.constructor as typeof Actor)
-    ) {
-      stopped.add(params);
-      for (const one of [params, ...descendantsOf(snapshotOf(params), stopped)])
-        if (one.system === system) unregister(internals(one));
-    }
+    const params = Object(action.params);
+    // A proxy is invented data, which must not learn the fields that are read here.
+    if (action.type === 'xstate.stopChild' && !types.isProxy(params)) stop(params);
 
     const hasNoTarget =
-      action.type === 'xstate.sendTo' && prepared.isSelfLast && params.targetId === undefined;
-    const absentTarget = hasNoTarget && targetOf();
-    step.effects.push(
-      absentTarget ? { ...action, params: { ...params, to: undefined }, absentTarget } : action,
-    );
+      action.type === 'xstate.sendTo' &&
+      (params.to === ABSENT || (isSelfLast && params.targetId === undefined));
+    const absentTarget = hasNoTarget && lookups.target();
+    const effect = absentTarget
+      ? { ...action, params: { ...params, to: undefined }, absentTarget }
+      : action;
+    step.effects.push(effect);
+    onEffect?.(effect);
   };
 
   return {
     get self() {
-      prepared.isSelfLast = true;
+      isSelfLast = true;
       return self;
     },
     get system() {
-      prepared.isSelfLast = false;
-      isNewAction = true;
+      isSelfLast = false;
+      lookups.nextAction();
       return system;
     },
     id,
@@ -227,10 +264,10 @@ function scopeFor(
   };
 }
 
-function descendantsOf(state: object | undefined, stopped: ReadonlySet<unknown>): AnyActor[] {
+function descendantsOf(state: object | undefined, stopped: readonly unknown[]): AnyActor[] {
   const children = Object.values<AnyActor | undefined>(Object(state).children ?? {});
   return children.flatMap((child) =>
-    child && !stopped.has(child) ? [child, ...descendantsOf(snapshotOf(child), stopped)] : [],
+    child && !stopped.includes(child) ? [child, ...descendantsOf(snapshotOf(child), stopped)] : [],
   );
 }
 

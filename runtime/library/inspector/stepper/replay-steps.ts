@@ -12,18 +12,11 @@ import {
 } from '../../charts/chart.ts';
 import { isWithin, lineagesOf, transitionsIn } from '../../charts/layout/plan.ts';
 import { SKIPPED, forceable } from '../../testing/behaviour/forcing.ts';
-import {
-  isPlain,
-  resetStandIns,
-  standIn,
-  standInEvent,
-  standInPath,
-} from '../../testing/behaviour/stand-in.ts';
+import { isPlain, standIn, standInEvent, standInPath } from '../../testing/behaviour/stand-in.ts';
 import { copyOf } from '../../testing/in-place.ts';
-import { inertScope } from '../../testing/model-coverage.ts';
-import { pinned, withPinnedImports } from '../../testing/pinned.ts';
-import { INIT } from '../../testing/search/steps.ts';
+import { withPinnedImports } from '../../testing/pinned.ts';
 import { accepts, awaitedAfter, checkStartWith, mayOccur } from '../../testing/start-with.ts';
+import { INIT, takeStep } from '../../testing/take-step.ts';
 import { shown } from '../recorder/redact.ts';
 import { relocate } from '../ui/stepper/branches.ts';
 import type { GuardResult, Position, Walk, WalkStep } from '../ui/stepper/wire.types.ts';
@@ -229,32 +222,26 @@ class Walker {
   #try(clicked: ChartTransition | undefined, attempt: Attempt): Attempt {
     this.attempt = attempt;
     // Some machines change their data in place.
-    const from = this.snapshot && { ...this.snapshot, context: copyOf(this.snapshot.context) };
-    const data = copyOf(attempt.data);
-    const event = new Proxy(eventOf(clicked, data), {
-      get(fields, key) {
+    const fields = eventOf(clicked, copyOf(attempt.data));
+    const watched = new Proxy(fields, {
+      get(_, key) {
         const value: unknown = Reflect.get(fields, key);
         if (value === undefined && typeof key === 'string') attempt.lacksData = true;
         return value;
       },
     });
-    const scope = inertScope(from);
-    scope.actionExecutor = (action) => void attempt.effects.push(...effectOf(action));
-
-    try {
-      resetStandIns();
+    const { state, thrown } = takeStep(this.#machine, this.snapshot, clicked ? watched : fields, {
       // Every click replays all steps, so their random choices must repeat.
-      const next: AnyMachineSnapshot = pinned({ nowMs: Date.now(), seed: this.#depth }, () =>
-        from
-          ? this.#machine.transition(from, event, scope)
-          : this.#machine.getInitialSnapshot(scope, data),
-      );
-      if (next.status === 'error') throw next.error;
-      attempt.snapshot = next;
-    } catch (error) {
-      attempt.skipped.push(errorMessage(error));
+      moment: { nowMs: Date.now(), seed: this.#depth },
+      onBegin: () => void (attempt.effects.length = attempt.taken.length = 0),
+      onEffect: (effect) => void attempt.effects.push(...effectOf(effect)),
+    });
+
+    const failure = thrown ?? (state?.status === 'error' ? state : undefined);
+    if (failure) {
+      attempt.skipped.push(errorMessage(failure.error));
       attempt.taken.length = 0;
-    }
+    } else if (state) attempt.snapshot = state;
     return attempt;
   }
 

@@ -1,24 +1,17 @@
 /** Replays stored steps without effects, and describes what each one does. It never guesses. */
 import {
   createEmptyActor,
-  type AnyActorScope,
   type AnyEventObject,
   type AnyMachineSnapshot,
   type AnyStateMachine,
 } from 'xstate';
-import {
-  activeNodesOf,
-  setParent,
-  transitionsIn,
-} from '../../../../supervisor/xstate/internals.ts';
+import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import { transitionIdOf } from '../../charts/chart.ts';
-import { protect } from '../in-place.ts';
-import { EndlessStep, inertScope } from '../model-coverage.ts';
 import { leavesOf, type AnyModel } from '../model-paths.ts';
-import { pinned } from '../pinned.ts';
-import { INIT } from '../search/steps.ts';
-import { watched } from '../search/watchdog.ts';
+import type { Moment } from '../pinned.ts';
+import { EndlessStep } from '../search/watchdog.ts';
 import { awaitedAfter, mayOccur } from '../start-with.ts';
+import { INIT, takeStep, type Effect, type StepOptions } from '../take-step.ts';
 import { ActionOrder } from './action-order.ts';
 import { FORMAT, isForced, type Step } from './file.ts';
 import { forceable, type GuardArgs, type Transition } from './forcing.ts';
@@ -32,8 +25,8 @@ import {
   triggersIn,
   type Option,
 } from './names.ts';
-import { Results, changes, hollow, type Action, type Field } from './results.ts';
-import { resetStandIns, standIn, standInEvent } from './stand-in.ts';
+import { Results, changes, hollow, type Field } from './results.ts';
+import { resetStandIns, standInEvent } from './stand-in.ts';
 import { NOW_MS, Values, actorName, read, withFixedNow, type NamedActor } from './values.ts';
 
 /** Forcing often causes endless loops, so this is lower than the search's limit. */
@@ -55,7 +48,6 @@ export interface Verdict {
 class Trace {
   readonly taken: Option[] = [];
   readonly verdicts: Verdict[] = [];
-  readonly actions: Action[] = [];
   /** What the step reads from stand-ins. */
   readonly reads = resetStandIns();
   /** The forced transitions that have not been taken yet, and those that needed no force. */
@@ -168,25 +160,23 @@ export class Player {
     const isWatched = !this.followsSearch || !this.#watched.has(kind) || isForced(step);
     this.#watched.add(kind);
 
-    const { restore } = protect([before?.state?.context ?? this.#copy.config.context, event]);
+    if (this.#endless.has(kind))
+      return Object.assign(outcome, { results: [THROWS], error: this.#endless.get(kind) });
+
     const moment = { nowMs, seed: depth + 1000 * chance };
-    try {
-      if (this.#endless.has(kind)) throw this.#endless.get(kind);
-      // The watchdog starts again if the computer was merely busy.
-      const take = () => this.#take((outcome = begin()), event, before);
-      pinned(moment, () => (isWatched ? watched(take) : take()));
-    } catch (error) {
-      if (error instanceof EndlessStep) this.#endless.set(kind, error);
-      // The message is left out, because it names variables and differs between versions of Node.
-      Object.assign(outcome, { results: [THROWS], error });
-    }
-    outcome.state = restore(outcome.state);
+    const { state, thrown } = this.#take(before?.state, event, {
+      moment,
+      isWatched,
+      onBegin: () => void (this.#trace = outcome = begin()),
+      onEnd: (to, { effects }) => this.#describe(outcome, before, event, to, effects, moment),
+    });
+    if (thrown?.error instanceof EndlessStep) this.#endless.set(kind, thrown.error);
+    // The message is left out, because it names variables and differs between versions of Node.
+    Object.assign(outcome, thrown ? { results: [THROWS], error: thrown.error } : { state });
     if (outcome.taken.length > 0) outcome.awaited = awaitedAfter(outcome.awaited, event.type);
 
-    if (this.format > 1 && outcome.state && (!before || outcome.taken.length > 0)) {
-      outcome.results.push(...pinned(moment, () => this.#orderIn(outcome, event, before?.state)));
-      restore();
-    }
+    if (this.format > 1 && outcome.state && (!before || outcome.taken.length > 0))
+      outcome.results.push(...this.#orderIn(outcome, event, before?.state, moment));
     return outcome;
   }
 
@@ -229,37 +219,30 @@ export class Player {
     return isTrue;
   }
 
-  #scopeFor(trace: Trace, from: AnyMachineSnapshot | undefined): AnyActorScope {
-    this.#trace = trace;
-    const scope = inertScope(from, this.#id, (seen) => {
-      if (seen.type !== '@xstate.microstep') return;
-      if (trace.taken.length > MICROSTEPS_MAX) throw new RangeError('The step never ends.');
-      for (const option of transitionsIn(seen).map((transition) => this.optionFor(transition))) {
-        trace.taken.push(option);
-        // A choice is forced once, or an eventless transition could repeat forever.
-        trace.pending.delete(option.name);
-      }
-    });
-
-    // Without these, XState would address messages for other actors to the sender.
-    const { get } = scope.system;
-    Object.assign(scope.system, {
-      get: (id: string): unknown => get(id) ?? standIn(`actor ${id}`),
-    });
+  /** Adds the transitions to the current trace. */
+  #take(from: AnyMachineSnapshot | undefined, event: AnyEventObject, options: StepOptions) {
+    const onTaken = (id: string): void => {
+      const { taken, pending } = this.#trace;
+      if (taken.length > MICROSTEPS_MAX) throw new RangeError('The step never ends.');
+      const option = this.options.get(id) as Option;
+      taken.push(option);
+      // A choice is forced once, or an eventless transition could repeat forever.
+      pending.delete(option.name);
+    };
     // In format 1, each step has another session id.
-    if (this.format === 1) Object.assign(scope.self, { sessionId: createEmptyActor().sessionId });
-    setParent(scope.self, Object.assign(Object.create(scope.self), { id: 'parent' }));
-    return { ...scope, actionExecutor: (action) => void trace.actions.push(action) };
+    const sessionId = this.format === 1 ? createEmptyActor().sessionId : undefined;
+    return takeStep(this.#copy, from, event, { ...options, id: this.#id, sessionId, onTaken });
   }
 
-  #take(outcome: Outcome, event: AnyEventObject, before: Outcome | undefined): void {
+  #describe(
+    outcome: Outcome,
+    before: Outcome | undefined,
+    event: AnyEventObject,
+    state: AnyMachineSnapshot,
+    actions: readonly Effect[],
+    moment: Moment,
+  ): void {
     const from = before?.state;
-    const scope = this.#scopeFor(outcome, from);
-    const state = from
-      ? this.#copy.transition(from, event, scope)
-      : this.#copy.getInitialSnapshot(scope, event['input']);
-    if (!from && state.status === 'error') throw state.error;
-
     const entered = leavesOf(state)
       .filter((node) => !from || !activeNodesOf(from).includes(node))
       .map(nodeName)
@@ -269,9 +252,10 @@ export class Player {
     const passed = new Set(
       choices.filter(({ trigger }) => trigger === 'always').map((choice) => choice.state),
     );
-    const effects = this.#effects(outcome, event, from, state);
+    const effects = this.#effects(actions, event, from, state);
     const fields = this.#results.fields(state.context);
-    const probed = from && choices.length > 0 ? this.#probe(outcome, event, from) : undefined;
+    const probed =
+      from && choices.length > 0 ? this.#probe(outcome, event, from, moment) : undefined;
 
     const lines = [
       entered && `→ ${entered}`,
@@ -289,11 +273,11 @@ export class Player {
       from && choices.length === 0 && state.status === 'active' && 'ignored',
     ];
     const results = lines.flatMap((line) => (line ? oneLine(line) : []));
-    Object.assign(outcome, { state, fields, results, place: entered || outcome.place });
+    Object.assign(outcome, { fields, results, place: entered || outcome.place });
   }
 
   #effects(
-    { actions }: Trace,
+    actions: readonly Effect[],
     event: AnyEventObject,
     from: AnyMachineSnapshot | undefined,
     to: AnyMachineSnapshot,
@@ -314,34 +298,41 @@ export class Player {
   }
 
   /** Takes the same transitions again, and watches what the actions read and set. */
-  #orderIn({ verdicts }: Trace, event: AnyEventObject, from?: AnyMachineSnapshot): string[] {
+  #orderIn(
+    { verdicts }: Trace,
+    event: AnyEventObject,
+    from: AnyMachineSnapshot | undefined,
+    moment: Moment,
+  ): string[] {
     const order = new ActionOrder();
-    const trace = Object.assign(new Trace([PAST_ERRORS]), { script: [...verdicts], order });
-    const scope = this.#scopeFor(trace, from);
-    scope.actionExecutor = (action) => {
+    const onEffect = (action: Effect): void => {
       if (!action.type.startsWith('xstate.')) order.addCustom(this.#results.nameOf(action));
     };
-    try {
-      if (from) this.#copy.transition(from, event, scope);
-      else this.#copy.getInitialSnapshot(scope, event['input']);
-    } catch {
-      // The step then lists the actions up to that point.
-    }
+    // If this throws, the step lists the actions up to that point.
+    this.#take(from, event, { moment, onEffect, onBegin: this.#repeating(verdicts, order) });
     return order.lines().map((line) => oneLine(this.values.mask(line)));
   }
 
-  /** Takes the same transitions again, on a hollow context. */
-  #probe({ verdicts }: Trace, event: AnyEventObject, from: AnyMachineSnapshot): Field | undefined {
-    const trace = Object.assign(new Trace([PAST_ERRORS]), { script: [...verdicts] });
-    try {
-      const start = { ...from, context: hollow(from.context) };
-      return this.#results.fields(
-        this.#copy.transition(start, event, this.#scopeFor(trace, from)).context,
-      );
-    } catch {
-      // The step then lists only the fields that it changes.
-      return undefined;
-    }
+  /** Takes the same transitions again, on a hollow context. If that throws, the step lists only the fields that it changes. */
+  #probe(
+    { verdicts }: Trace,
+    event: AnyEventObject,
+    from: AnyMachineSnapshot,
+    moment: Moment,
+  ): Field | undefined {
+    let fields: Field | undefined;
+    this.#take({ ...from, context: hollow(from.context) }, event, {
+      moment,
+      onBegin: this.#repeating(verdicts),
+      onEnd: ({ context }) => void (fields = this.#results.fields(context)),
+    });
+    return fields;
+  }
+
+  #repeating(verdicts: readonly Verdict[], order?: ActionOrder): () => void {
+    return () => {
+      this.#trace = Object.assign(new Trace([PAST_ERRORS]), { script: [...verdicts], order });
+    };
   }
 }
 

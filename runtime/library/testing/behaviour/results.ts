@@ -1,12 +1,13 @@
 /** Describes the effects of a step and its changes to the context. The wording is part of format 1. */
-import type { AnyActorScope, AnyEventObject, AnyStateMachine } from 'xstate';
+import type { AnyEventObject, AnyStateMachine } from 'xstate';
 import { REPLY_BUILDERS } from '../../../../supervisor/reply.ts';
 import { milliseconds } from '../../charts/chart.ts';
+import type { Effect } from '../take-step.ts';
 import { SKIPPED } from './forcing.ts';
 import { isPlain, standIn } from './stand-in.ts';
 import { actorName, isActor, type Values } from './values.ts';
 
-export type Action = Parameters<AnyActorScope['actionExecutor']>[0];
+export type Action = Effect;
 
 /** A part of the context as text. */
 export interface Field {
@@ -38,8 +39,8 @@ export class Results {
   }
 
   /** Undefined for an action that other lines imply, or that only logs. */
-  effect(action: Action, cause: AnyEventObject): string | undefined {
-    const { type, params, info } = action;
+  effect(action: Effect, cause: AnyEventObject): string | undefined {
+    const { type, params, info, absentTarget } = action;
     if (params === SKIPPED || type === 'xstate.log') return undefined;
     if (!type.startsWith('xstate.')) return this.#custom(action);
 
@@ -48,6 +49,7 @@ export class Results {
     const after = delay === undefined ? '' : ` after ${wait}`;
     const timer = after && id !== undefined ? `${after} as ${id}` : after;
     const nameOf = (actor: unknown): string => {
+      if (absentTarget) return this.#values.result(standIn(`actor ${absentTarget}`));
       if (actor === info.self) return 'itself';
       return isActor(actor) ? actorName(actor) : this.#values.result(actor);
     };
@@ -72,7 +74,7 @@ export class Results {
     }
   }
 
-  #custom(action: Action): string {
+  #custom(action: Effect): string {
     const { params, info, exec } = action;
     const buildReply = exec && REPLY_BUILDERS.get(exec);
     try {
@@ -86,7 +88,7 @@ export class Results {
   }
 
   /** JavaScript names an inline function after its variable, which is no part of the behaviour. */
-  nameOf({ type, exec }: Action): string {
+  nameOf({ type, exec }: Effect): string {
     return exec !== undefined && Reflect.get(this.#namedActions, type) !== exec ? '(inline)' : type;
   }
 
