@@ -21,7 +21,7 @@ const MODELS = {
   testMachine: { ...GRAPH, ...SEARCH },
   modelTests: {
     ...SEARCH,
-    ...fields('durable errorClasses casePer sendIgnored checkTimers sut'),
+    ...fields('durable errorClasses casePer journeys internal sendIgnored checkTimers sut'),
     coverage: fields('file'),
     snapshot: fields('file omit'),
   },

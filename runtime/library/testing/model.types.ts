@@ -15,10 +15,11 @@ import type { ActorsOf } from '../../../supervisor/typed-tree.types.ts';
 export type InvariantResult = boolean | PromiseLike<boolean>;
 
 /** One test: `it(name, run)`. */
-export interface ModelTest {
+export interface ModelTest<Fixture = unknown> {
   /** A unique name, such as `closed: open → ajar`. */
   readonly name: string;
-  run(this: void): Promise<void>;
+  /** Passes its argument, such as Playwright's `page`, to `sut`. */
+  run(this: void, ...fixture: undefined extends Fixture ? [Fixture?] : [Fixture]): Promise<void>;
 }
 
 /** A behaviour file, which records what a machine does. */
@@ -33,8 +34,8 @@ export interface SnapshotOptions {
 export type StartWith<TMachine extends AnyStateMachine> = readonly EventFrom<TMachine>['type'][];
 
 /** The tests of one machine. */
-export interface ModelTests {
-  readonly cases: readonly ModelTest[];
+export interface ModelTests<Fixture = unknown> {
+  readonly cases: readonly ModelTest<Fixture>[];
   /** The transitions that no sample event triggers, as `state: event`. */
   readonly uncovered: readonly string[];
   /** For each entry of `uncovered`, why the transition was not taken and what to change. */
@@ -45,7 +46,7 @@ export interface ModelTests {
    */
   readonly unhandledRejections: readonly string[];
   /**
-   * The names of the cases that `checkTimers` leaves out, or that `durable` cannot run in a tree.
+   * The names of the cases that the timers rule out for a `sut`, or that `durable` cannot run in a tree.
    * Usually, another timer on their path fires first.
    */
   readonly skipped: readonly string[];

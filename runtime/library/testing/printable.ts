@@ -41,7 +41,10 @@ export function printableTests(generate: () => ModelTests): ModelTests {
     const tests = generate();
     const cases = tests.cases.map(({ name, run }) => ({
       name: printableText(name),
-      run: () => run().catch(rethrow),
+      // Jest takes a declared parameter for `done`. Vitest and Playwright parse it for fixtures.
+      run: function (): Promise<void> {
+        return run(arguments[0]).catch(rethrow);
+      },
     }));
     return { ...tests, cases };
   } catch (error) {

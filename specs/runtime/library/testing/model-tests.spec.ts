@@ -235,13 +235,13 @@ describe('modelTests with a system under test', () => {
     );
   });
 
-  it('runs every path of a transition in one case, each with a fresh system', async () => {
+  it('starts one system for a transition that has several paths', async () => {
     let systems = 0;
     const sut = () => (systems++, idle());
     expect(modelTests(counter, { events, sut }).cases).toHaveLength(3);
     const { cases } = modelTests(counter, { events, sut, casePer: 'transition' });
     await cases[0].run();
-    expect([cases.length, systems]).toEqual([1, 3]);
+    expect([cases.length, systems]).toEqual([1, 1]);
   });
 
   it('guesses the events if it is given none', () => {

@@ -1,0 +1,190 @@
+/** Generates the cases that compare a system with the machine that describes it. */
+import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
+import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { synchronous } from '../../../../supervisor/callbacks.ts';
+import { triggerOf } from '../../charts/chart.ts';
+import { ModelCoverage } from '../model-coverage.ts';
+import { isIgnored, keyOf, pathMermaid, stateName, stepName, withPath } from '../model-paths.ts';
+import type { ModelTestOptions } from '../model-tests.ts';
+import type { ModelTest, ModelTests } from '../model.types.ts';
+import { warn } from '../printable.ts';
+import { unhandledRejections } from '../rejections.ts';
+import { firstOfEach, searchMachine } from '../search/search-machine.ts';
+import { pathTo, type Visit } from '../search/steps.ts';
+import { accepts, awaitedAfter, withStartEvents } from '../start-with.ts';
+import { transitionsOf } from '../uncovered.ts';
+import { Paths, takenOn } from './choose-paths.ts';
+import { Routes, internalRank, isTaken, refusal } from './routes.ts';
+import type { Route, Stop, SystemModel } from './routes.ts';
+import { runRoute } from './run-route.ts';
+
+type Options = ModelTestOptions<AnyStateMachine> & Required<Pick<ModelTestOptions<never>, 'sut'>>;
+
+/** How often a step of an incomplete graph is tested. The second `inc` distinguishes `+= 1` from `= 1`. */
+const REPEATS_MAX = 2;
+
+const stepOf = ({ before, event, state }: Visit) => {
+  const from = before?.state as AnyMachineSnapshot;
+  return { from, event, to: state ?? from };
+};
+
+export function systemTests(machine: AnyStateMachine, options: Options): ModelTests {
+  const { events, input, internal = [], journeys = {}, guess = !events } = options;
+  const { casePer = events ? 'path' : 'transition' } = options;
+  if (!['path', 'transition', 'journey'].includes(casePer))
+    throw refusal(machine, "`casePer` must be 'path', 'transition' or 'journey'.");
+  if (
+    ![internal, ...Object.values(journeys)].every(
+      (list) => Array.isArray(list) && list.every(Boolean),
+    )
+  )
+    throw refusal(machine, '`internal` and each of the `journeys` must be a list of events.');
+
+  const bare = internal.filter((name) => checkInternal(machine, name) === 'event');
+  const given = (events ?? []) as AnyEventObject[];
+  const samples = guess ? given : withStartEvents(given, [...(options.startWith ?? []), ...bare]);
+  // The system runs at the present time, and its adapter knows only the events that the user has listed.
+  const live = { nowMs: Date.now(), onlySamples: !guess };
+  const model = { ...options, ...live, input, guess, samples } as SystemModel;
+
+  const { visits, passed, failures, warnings, isComplete } = searchMachine(machine, model);
+  for (const warning of warnings) warn(warning);
+  const [start] = visits as [Stop];
+  if (start.fault?.kind === 'exception') {
+    const { error } = start.fault;
+    throw refusal(machine, `the machine cannot start: ${errorMessage(error)}`, error);
+  }
+  if (start.fault) throw start.fault.error;
+
+  const steps = visits.filter((visit) => visit.before && !visit.fault && isTaken(visit)) as Stop[];
+  const guessed = passed.filter(({ before, stimulus }) => before && stimulus.guess);
+  const invented = firstOfEach(guessed, 1, ({ taken }) => taken.join()).map(({ event }) => event);
+  const known = firstOfEach([...samples, ...invented], 1, keyOf);
+  const routes = new Routes(model, start, known);
+  const paths = new Paths(model, start, steps, routes);
+  // A model may end in a state that waits for ever, so only a test of the machine itself calls that stuck.
+  for (const failure of failures)
+    if (failure.fault?.kind !== 'stuck' && paths.allows(failure)) report(failure, model);
+
+  const named = Object.entries(journeys).map(
+    ([name, list]) => [name, routes.named(name, list)] as const,
+  );
+  const names = new Map(named.map(([name]) => [name, 1]));
+  const taken = new Set<string>();
+  const short: (readonly [string, Route])[] = [];
+  const missed: (readonly [string, Stop])[] = [];
+  const isNew = (edge: Stop): boolean => edge.taken.some((id) => !taken.has(id));
+  const kindOf = (edge: Stop) =>
+    `${stateName(edge.state)} ${edge.taken.join()} ${keyOf(edge.event)}`;
+
+  for (const edge of isComplete ? paths.edges : firstOfEach(paths.edges, REPEATS_MAX, kindOf)) {
+    const isInternal = internalRank(model, stepOf(edge).from, edge.event) >= 0;
+    if (!isNew(edge) && (isInternal || casePer !== 'path')) continue;
+    const route = paths.routeTo(edge);
+    const name = stepName(stepOf(edge), names, casePer === 'path' ? undefined : Infinity);
+    if (route) short.push([name, route]);
+    else missed.push([name, edge]);
+    for (const id of route ? takenOn(route) : []) taken.add(id);
+  }
+
+  const joined = (): (readonly [string, Route])[] => {
+    const done = new Set(named.flatMap(([, route]) => takenOn(route)));
+    const ends = new Map<string, number>();
+    return paths
+      .journeys(
+        short.map(([, route]) => route),
+        done,
+      )
+      .map((route) => [
+        `journey to ${stepName(stepOf(route.stops.at(-1) as Stop), ends, Infinity)}`,
+        route,
+      ]);
+  };
+  const chosen = [...named, ...(casePer === 'journey' ? joined() : short)];
+  if (chosen.length === 0 && known.some((event) => mustIgnore(start.state, event)))
+    chosen.push(['ignores every event', { events: [], stops: [start] }]);
+  if (chosen.length === 0)
+    throw refusal(machine, 'no sample event, invoked actor or timer takes a transition.');
+
+  const found = new ModelCoverage(machine);
+  for (const [, { stops }] of chosen)
+    for (const stop of stops) found.record(stop.taken, stop.state);
+  const skipped = missed.filter(([, edge]) => casePer === 'path' || isNew(edge));
+  return {
+    cases: casesOf(machine, chosen, known, { ...options, casePer }),
+    uncovered: found.uncovered(),
+    whyUncovered: found.whyUncovered(),
+    unhandledRejections: unhandledRejections(machine, [start, ...steps]),
+    skipped: skipped.map(([name]) => name),
+    isComplete,
+  };
+}
+
+/** Returns the kind of transition that the name triggers. */
+function checkInternal(machine: AnyStateMachine, name: string): string {
+  const isNamed = transitionsOf(machine).find(
+    (one) => one.event !== '' && (triggerOf(one) === name || accepts(one.event, name)),
+  );
+  if (isNamed) return isNamed.kind;
+  throw refusal(machine, `\`internal\` lists ${name}, for which the machine has no transition.`);
+}
+
+function report(failure: Visit, { onThrow }: SystemModel): void {
+  const [start, ...path] = pathTo(failure.real ?? failure);
+  const mermaid = pathMermaid(start?.state as AnyMachineSnapshot, path.map(stepOf));
+  const error = failure.fault?.error;
+  if (!onThrow) throw withPath(error, mermaid);
+  onThrow({ from: stepOf(failure).from, event: failure.event, error, mermaid });
+}
+
+/** Ignored events are sent when a state is first reached, and at the end of each short case. */
+function casesOf(
+  machine: AnyStateMachine,
+  routes: readonly (readonly [string, Route])[],
+  known: readonly AnyEventObject[],
+  options: Options,
+): ModelTest[] {
+  const { sut, coverage, casePer, startWith, sendIgnored = true } = options;
+  const model = options as SystemModel;
+  const passed = new ModelCoverage(machine);
+  const ignoredIn = (state: AnyMachineSnapshot): AnyEventObject[] =>
+    known.filter(
+      (one) => sendIgnored && internalRank(model, state, one) < 0 && mustIgnore(state, one),
+    );
+  const isSent = (state: AnyMachineSnapshot, event: AnyEventObject): boolean =>
+    typeof sendIgnored !== 'function' || synchronous('sendIgnored', sendIgnored(state, event));
+
+  const seen = new Set<unknown>();
+  const isFirst = (key: unknown): boolean => seen.size < seen.add(key).size;
+  return routes.map(([name, route]) => {
+    let awaited = startWith;
+    const due = route.stops.map(({ event, state }, at, stops) => {
+      awaited = awaitedAfter(awaited, event.type);
+      const next = stops[at + 1];
+      if (awaited?.length || (next && internalRank(model, state, next.event) >= 0)) return false;
+      const isNew = isFirst(state) && isFirst(keyOf([state.value, ignoredIn(state)]));
+      return isNew || (!next && casePer !== 'journey');
+    });
+
+    const run = async (fixture?: unknown): Promise<void> => {
+      await runRoute(await sut(fixture), model, route, (steps, state) =>
+        due[steps] ? ignoredIn(state).filter((event) => isSent(state, event)) : [],
+      );
+      if (coverage === undefined) return;
+      passed.record(takenOn(route));
+      await passed.write(coverage.file);
+    };
+    return { name, run };
+  });
+}
+
+/** Nothing is checked after a crash. XState's own events only reach states that wait for them. */
+function mustIgnore(state: AnyMachineSnapshot, event: AnyEventObject): boolean {
+  if (state.status === 'error' || /^xstate\.(?!route$)/.test(event.type)) return false;
+  try {
+    return isIgnored(state, event);
+  } catch {
+    // The search has already judged a guard that throws.
+    return false;
+  }
+}
