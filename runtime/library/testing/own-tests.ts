@@ -17,7 +17,7 @@ import type { AnyModel } from './model-paths.ts';
 import type { ResumeOptions } from '../../../supervisor/index.ts';
 import { warn } from './printable.ts';
 import { unhandledRejections } from './rejections.ts';
-import { restorablePaths, restoreAfterEachStep } from './restore-run.ts';
+import { durableCases } from './restore-paths.ts';
 import {
   furtherWarning,
   searchMachine,
@@ -80,17 +80,15 @@ export function ownTests(
 
   const warnings = new StorageWarnings(processLogger);
   const cases: ModelTest[] = [];
-  const skipped: string[] = [];
+  const restores = durable ? durableCases(machine, { id: model.id, errors, warnings }) : undefined;
   const testOf = (name: string, visits: readonly Visit[], failure?: Error): ModelTest => {
-    const restored = durable && !failure ? restorablePaths(machine, visits, model.id) : [];
-    if (durable && !failure && restored.length === 0) skipped.push(name);
+    const restore = failure ? undefined : restores?.caseOf(name, visits);
     const run = async (): Promise<void> => {
       if (failure) throw failure;
       const [late] = await findings.lateFailures(visits);
       if (late) throw failureOf(late, late.fault?.error);
       for (const visit of visits) warnOfSchema(original, visit, warnings);
-      for (const path of restored)
-        await restoreAfterEachStep(machine, path, errors, warnings, model.id);
+      await restore?.();
       if (file === undefined) return;
       for (const { taken } of visits) runCoverage.record(taken);
       await runCoverage.write(file);
@@ -151,7 +149,7 @@ export function ownTests(
     uncovered: searchCoverage.uncovered(),
     whyUncovered,
     unhandledRejections: unhandledRejections(machine, findings.visits),
-    skipped,
+    skipped: restores?.skipped ?? [],
     isComplete,
   };
 }

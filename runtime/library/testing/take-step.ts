@@ -62,6 +62,8 @@ export interface TakenStep {
   /** The ids of the transitions that were completed. */
   readonly taken: string[];
   readonly effects: Effect[];
+  /** The events that a guard or an `assign` has passed to `self.send`. */
+  readonly sentToSelf: AnyEventObject[];
   thrown: { readonly error: unknown } | undefined;
   /** The last path for which `system.get` found no actor. */
   missingActor: string | undefined;
@@ -101,6 +103,7 @@ export function takeStep(
     state: undefined,
     taken: [],
     effects: [],
+    sentToSelf: [],
     thrown: undefined,
     missingActor: undefined,
     readsChild: false,
@@ -110,7 +113,7 @@ export function takeStep(
   const past: Past = { actors: 0, stored: [] };
   let lookups: Lookups | undefined;
   const run = (): void => {
-    step.taken.length = step.effects.length = 0;
+    step.taken.length = step.effects.length = step.sentToSelf.length = 0;
     Object.assign(past, from && pasts.get(from));
     options.onBegin?.();
 
@@ -199,6 +202,7 @@ function scopeFor(
 ): AnyActorScope {
   const self = setParent(Object.assign(createEmptyActor(), { id, sessionId }), PARENT);
   if (from) self.getSnapshot = () => from;
+  self.send = (sent) => void running?.sentToSelf.push(sent);
   setIdGenerator(internals(self), () => `x:${++past.actors}`);
   observeStep(self, (seen) => {
     if (seen.type !== '@xstate.microstep') return;
@@ -267,7 +271,9 @@ function scopeFor(
 function descendantsOf(state: object | undefined, stopped: readonly unknown[]): AnyActor[] {
   const children = Object.values<AnyActor | undefined>(Object(state).children ?? {});
   return children.flatMap((child) =>
-    child && !stopped.includes(child) ? [child, ...descendantsOf(snapshotOf(child), stopped)] : [],
+    child && !stopped.includes(child) && snapshotOf(child).status === 'active'
+      ? [child, ...descendantsOf(snapshotOf(child), stopped)]
+      : [],
   );
 }
 

@@ -4,7 +4,6 @@
  */
 import {
   createActor,
-  createEmptyActor,
   type AnyActor,
   type AnyActorLogic,
   type AnyActorScope,
@@ -12,24 +11,16 @@ import {
   type AnyMachineSnapshot,
   type AnyStateMachine,
 } from 'xstate';
-import {
-  setIdGenerator,
-  setParent,
-  setSnapshot,
-  snapshotOf,
-  transitionsIn,
-  unregister,
-} from '../../../../supervisor/xstate/internals.ts';
+import { REPLY_BUILDERS } from '../../../../supervisor/reply.ts';
+import { setSnapshot, snapshotOf } from '../../../../supervisor/xstate/internals.ts';
 import { internals } from '../../../../supervisor/xstate/shape.ts';
-import { transitionIdOf } from '../../charts/chart.ts';
-import type { Action } from '../behaviour/results.ts';
 import { actorName } from '../behaviour/values.ts';
 import { isPromiseLogic } from '../explore/stubs.ts';
-import { EndlessStep, SESSION_ID, observeStep } from '../model-coverage.ts';
 import { keyOf, type AnyModel } from '../model-paths.ts';
 import { pinned } from '../pinned.ts';
-import { runStep, type Visit } from '../search/steps.ts';
-import { watched } from '../search/watchdog.ts';
+import { newVisit, runStep, type Visit } from '../search/steps.ts';
+import { EndlessStep } from '../search/watchdog.ts';
+import { SESSION_ID, type Effect } from '../take-step.ts';
 
 /** Enough for a timer of a second to fire until one of two hours does. It takes under a second. */
 const STEPS_MAX = 10_000;
@@ -48,17 +39,39 @@ export interface Goal {
 export const isTimeout = ({ event }: PlannedStep): boolean =>
   event.type.startsWith('xstate.after.');
 
-export interface Timer {
+/** A message that a machine sends with `sendTo`, `sendParent`, `forwardTo` or `reply`. */
+export interface SentMessage {
+  /** The path passed to `system.get`, the id of a child or another actor ref, or `parent`. */
+  readonly to: string;
+  readonly event: AnyEventObject;
+}
+
+interface Delayed {
   readonly type: string;
+  readonly event: AnyEventObject;
+  readonly id: string | undefined;
+  /** The recipient, unless it is the machine itself. */
+  readonly to: string | undefined;
   readonly delayMs: number;
   readonly dueMs: number;
-  readonly fire: () => void;
+}
+
+export type Timer = Delayed & { readonly fire: () => void };
+
+interface RunOptions extends Partial<Goal> {
+  /** Whether to list the messages for other actors in `sent`, and to set timers for the delayed ones. */
+  readonly checkSent?: boolean | undefined;
+  /** Whether the path alone decides the steps. It can then end any child, and messages to the machine itself are only listed. */
+  readonly obeysPath?: boolean;
+  /** A run to continue in place of a path's start. That run stays as it is. */
+  readonly from?: RealRun | undefined;
 }
 
 export class RealRun {
   /** The running timers, in the order in which they were set. */
   readonly timers = new Set<Timer>();
-  nowMs = 0;
+  readonly sent: SentMessage[] = [];
+  nowMs: number;
   last: Visit | undefined;
   /** The first step that `isWanted`, which ends the run. */
   wanted: Visit | undefined;
@@ -70,51 +83,48 @@ export class RealRun {
   readonly #model: AnyModel;
   readonly #machine: AnyStateMachine;
   readonly #path: readonly PlannedStep[];
-  readonly #goal: Goal | undefined;
+  readonly #options: RunOptions;
   readonly #startMs: number;
-  /** The types of the delayed events for which XState is about to set timers. */
-  readonly #delayed: string[] = [];
-  readonly #ended = new Set<unknown>();
+  /** What XState is about to set a timer for. */
+  #delayed: Delayed | undefined;
   #planned: PlannedStep | undefined;
   #isComputing = false;
-  #hasMissedActor = false;
 
   constructor(
     machine: AnyStateMachine,
     model: AnyModel,
     path: readonly PlannedStep[],
-    goal?: Goal,
+    options: RunOptions = {},
   ) {
-    const start = path[0] as PlannedStep;
+    const [start, { from }] = [path[0] as PlannedStep, options];
     this.#machine = machine;
     this.#path = path;
     this.#model = model;
-    this.#goal = goal;
+    this.#options = options;
     this.#planned = start;
-    this.#startMs = start.moment.nowMs;
+    this.#startMs = from ? from.#startMs : start.moment.nowMs;
+    this.nowMs = from?.nowMs ?? 0;
+    this.last = from?.last;
 
     const logic: AnyActorLogic = {
       getInitialSnapshot: (scope) => {
-        this.#isolate(scope);
-        return this.#step(start.event, scope, (quiet) =>
-          machine.getInitialSnapshot(quiet, start.event['input']),
-        );
+        for (const timer of from?.timers ?? []) this.#schedule(timer, scope);
+        return this.last?.state ?? this.#step(start.event, scope);
       },
-      transition: (from, event, scope) =>
-        this.#step(event, scope, (quiet) => machine.transition(from, event, quiet)),
+      transition: (_, event, scope) => this.#step(event, scope),
       getPersistedSnapshot: (state) => state,
     };
     const clock = {
-      setTimeout: (fire: () => void, ms: number): Timer => {
-        const delayMs = Math.max(0, ms) || 0;
-        const type = this.#delayed.shift() as string;
-        const timer = { type, delayMs, dueMs: this.nowMs + delayMs, fire };
+      setTimeout: (deliver: () => void): Timer => {
+        const { to, event } = this.#delayed as Delayed;
+        const fire = to === undefined ? deliver : () => void this.sent.push({ to, event });
+        const timer = { ...(this.#delayed as Delayed), fire };
         this.timers.add(timer);
         return timer;
       },
       clearTimeout: (timer: Timer) => void this.timers.delete(timer),
     };
-    this.#actor = createActor(logic, { id: model.id ?? 'actor', clock });
+    this.#actor = createActor(logic, { clock });
     // The last visit has the error.
     this.#actor.subscribe({ error() {} });
     this.#actor.start();
@@ -135,31 +145,23 @@ export class RealRun {
   send(planned: PlannedStep): boolean {
     const { type, output, error } = planned.event;
     const [, what, id] = /^xstate\.(done|error|snapshot)\.(?:actor\.)?(.*)/s.exec(type) ?? [];
-    const { children } = this.#actor.getSnapshot() as AnyMachineSnapshot;
-    const child = id === undefined ? undefined : (children[id] as AnyActor | undefined);
-    if (id !== undefined && (!(id in children) || this.#ended.has(child))) return false;
+    const { state, ended } = this.last as Visit;
+    const children: Record<string, AnyActor | undefined> = state?.children ?? {};
+    if (id !== undefined && (!(id in children) || ended.has(id)) && !this.#options.obeysPath)
+      return false;
 
-    if (child && !isPromiseLogic(child.logic)) this.#doubtReadsOf(child);
-    if (child && what !== 'snapshot') {
-      this.#ended.add(child);
-      unregister(internals(child));
+    const child = id === undefined ? undefined : children[id];
+    if (child) this.#doubtReadsOf(child);
+    if (child && what !== 'snapshot')
       setSnapshot(internals(child), { ...snapshotOf(child), status: what, output, error } as never);
-    }
     this.#planned = planned;
     this.#actor.send(planned.event);
     return true;
   }
 
-  #isolate({ self, system }: AnyActorScope): void {
-    let actors = 0;
-    setIdGenerator(internals(self), () => `x:${++actors}`);
-    setParent(Object.assign(self, { sessionId: SESSION_ID }), createEmptyActor());
-    const { get } = system;
-    system.get = (id) => get(id) ?? void (this.#hasMissedActor = true);
-  }
-
   /** A child that does not run keeps its first snapshot, although it would have changed by now. */
   #doubtReadsOf(child: AnyActor): void {
+    if (isPromiseLogic(child.logic)) return;
     child.getSnapshot = () => {
       if (this.#isComputing)
         this.doubt ??= `the machine reads its child ${child.id}, which does not run`;
@@ -171,11 +173,11 @@ export class RealRun {
   #sentByItself(event: AnyEventObject): PlannedStep | undefined {
     const step = this.#path[this.next];
     if (step?.event.type !== event.type || isTimeout(step)) return undefined;
-    return this.#goal?.ignoresData || keyOf(step.event) === keyOf(event) ? step : undefined;
+    return this.#options.ignoresData || keyOf(step.event) === keyOf(event) ? step : undefined;
   }
 
   /** A promise is not listed, because a path says how it ends. */
-  #omitted({ type, params, exec }: Action): string | [] {
+  #omitted({ type, params, exec }: Effect): string | [] {
     if (type === 'xstate.spawnChild') {
       const { actorRef } = Object(params);
       return actorRef && !isPromiseLogic(actorRef.logic) ? `the actor ${actorName(actorRef)}` : [];
@@ -185,11 +187,7 @@ export class RealRun {
     return isInline ? 'an inline action' : `the action ${type}`;
   }
 
-  #step(
-    event: AnyEventObject,
-    scope: AnyActorScope,
-    compute: (scope: AnyActorScope) => AnyMachineSnapshot,
-  ): AnyMachineSnapshot {
+  #step(event: AnyEventObject, scope: AnyActorScope): AnyMachineSnapshot {
     const before = this.last;
     const depth = before ? before.depth + 1 : 0;
     const planned = this.#planned ?? this.#sentByItself(event);
@@ -203,65 +201,51 @@ export class RealRun {
       seed: planned?.moment.seed ?? -depth,
     };
     const stimulus = planned?.stimulus ?? { event };
-    const visit: Visit = {
-      before,
-      stimulus,
-      event,
-      moment,
-      depth,
-      state: undefined,
-      taken: [],
-      ended: new Set(),
-    };
-    const actions: Action[] = [];
-    // XState defers the start of a child, which is dropped here.
-    let defers = false;
-    const quiet: AnyActorScope = {
-      ...scope,
-      defer: (work) => void (defers && scope.defer(work)),
-      actionExecutor: (action) => {
-        if (action.type !== 'xstate.stopChild') return void actions.push(action);
-        if (Object(action.params).system === scope.system) unregister(internals(action.params));
-      },
-    };
-    const step = (): AnyMachineSnapshot => {
-      // The watchdog starts again if the computer was merely busy.
-      actions.length = visit.taken.length = 0;
-      observeStep(scope.self, (seen) => {
-        if (seen.type === '@xstate.microstep')
-          visit.taken.push(...transitionsIn(seen).map(transitionIdOf));
-      });
-      return compute(quiet);
-    };
-
-    this.#isComputing = true;
-    this.#hasMissedActor = false;
+    const visit = newVisit(before, stimulus, event, moment);
     const isWatched = planned ? planned.fault?.error instanceof EndlessStep : depth <= WATCHED_MAX;
-    pinned(moment, () => runStep(visit, isWatched ? () => watched(step) : step, this.#model));
+    this.#isComputing = true;
+    const { effects, sentToSelf } = runStep(this.#machine, this.#model, visit, { isWatched });
     this.#isComputing = false;
+
     this.last = visit;
-    visit.omitted = actions.flatMap((action) => this.#omitted(action));
-    if (this.#goal?.isWanted(visit)) this.wanted = visit;
+    visit.omitted = effects.flatMap((effect) => this.#omitted(effect));
+    if (this.#options.isWanted?.(visit)) this.wanted = visit;
     if (!visit.state) throw visit.fault?.error;
 
-    defers = true;
-    for (const action of actions) this.#perform(action, scope, visit.state);
+    for (const sent of this.#options.obeysPath ? [] : sentToSelf) scope.self.send(sent);
+    for (const effect of effects) this.#perform(effect, scope, visit);
     return visit.state;
   }
 
-  #perform(
-    { type, params, info, exec }: Action,
-    { self }: AnyActorScope,
-    state: AnyMachineSnapshot,
-  ): void {
-    const { to, delay, event } = Object(params);
-    // XState addresses a message to its sender if the recipient exists only in a real system.
-    const isToSelf = type === 'xstate.sendTo' && to === self && !this.#hasMissedActor;
-    if (type === 'xstate.sendTo' && Object.values(state.children).includes(to))
-      if (to && !isPromiseLogic(to.logic)) this.#doubtReadsOf(to);
-    if (!isToSelf && type !== 'xstate.raise' && type !== 'xstate.cancel') return;
+  #perform(effect: Effect, scope: AnyActorScope, { state, moment }: Visit): void {
+    const { type, params, info, exec, absentTarget } = effect;
+    const { to: actor, event, delay, id, sendId } = Object(params);
+    const { checkSent, obeysPath } = this.#options;
+    const reply = checkSent && exec && REPLY_BUILDERS.get(exec);
+    const { replyTo } = Object(info.event);
+    if (reply && typeof replyTo === 'string')
+      this.sent.push({ to: replyTo, event: pinned(moment, () => reply(info as never)) });
+    if (type === 'xstate.cancel')
+      scope.defer(() => scope.system.scheduler.cancel(scope.self, sendId));
+    if (type !== 'xstate.raise' && type !== 'xstate.sendTo') return;
 
-    if (typeof delay === 'number') this.#delayed.push(event.type);
-    exec?.(info, params);
+    if (actor && state?.children[actor.id] === actor) this.#doubtReadsOf(actor);
+    const isOwn = type === 'xstate.raise' || (actor?.sessionId === SESSION_ID && !obeysPath);
+    if (!isOwn && !checkSent) return;
+
+    const to = isOwn ? undefined : String(absentTarget ?? actor?.id);
+    const delayMs = Math.max(0, delay) || 0;
+    const dueMs = this.nowMs + delayMs;
+    if (typeof delay === 'number')
+      this.#schedule({ type: event.type, event, id, to, delayMs, dueMs }, scope);
+    else if (to !== undefined) this.sent.push({ to, event });
+    else if (type === 'xstate.sendTo') scope.defer(() => scope.self.send(event));
+  }
+
+  #schedule(delayed: Delayed, { self, system, defer }: AnyActorScope): void {
+    defer(() => {
+      this.#delayed = delayed;
+      system.scheduler.schedule(self, self, delayed.event, delayed.delayMs, delayed.id);
+    });
   }
 }

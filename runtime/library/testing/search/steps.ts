@@ -7,7 +7,7 @@ import { checkInvariants } from '../invariants.ts';
 import { fieldsOf, type AnyModel } from '../model-paths.ts';
 import { pinned, type Moment } from '../pinned.ts';
 import { awaitedAfter, mayOccur } from '../start-with.ts';
-import { takeStep } from '../take-step.ts';
+import { takeStep, type StepOptions, type TakenStep } from '../take-step.ts';
 import type { Guess, Guesser, Spied } from './guesser.ts';
 import { learnFromAction, learnFromContext } from './shape.ts';
 import { EndlessStep } from './watchdog.ts';
@@ -103,17 +103,7 @@ export class Steps {
     const depth = before ? before.depth + 1 : 0;
     const nowMs = (before?.moment.nowMs ?? this.#nowMs) + (chance && 10 ** (chance % 11));
     const moment = { nowMs, seed: depth + 1000 * chance };
-    const ended = new Set([...(before?.ended ?? []), ...subjectOf(event)]);
-    const visit: Visit = {
-      before,
-      stimulus,
-      event,
-      moment,
-      depth,
-      state: undefined,
-      taken: [],
-      ended,
-    };
+    const visit = newVisit(before, stimulus, event, moment);
     const from = before?.state;
     const key = `${kind} ${guess?.shape.summary()}`;
     const count = this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1).get(key) ?? 0;
@@ -135,44 +125,55 @@ export class Steps {
   }
 
   #compute(visit: Visit, isWatched: boolean, isSpied: boolean): void {
-    const { before, event, moment } = visit;
-    const from = before?.state;
-    const step = takeStep(this.#machine, from, event, {
-      moment,
-      id: this.#model.id,
-      isWatched,
-      onEnd: (state, { taken }) => checkState(visit, state, taken, this.#model),
-    });
-
-    visit.state = step.state;
-    visit.taken.push(...step.taken);
-    if (step.thrown) pinned(moment, () => fail(visit, step.thrown?.error));
-    if (step.missingActor !== undefined) visit.missingActor = step.missingActor;
-    if (step.readsChild) visit.readsChild = true;
+    const from = visit.before?.state;
+    const step = runStep(this.#machine, this.#model, visit, { isWatched });
     if (!isSpied) visit.mutated = step.mutated;
-
-    for (const { type, params } of step.effects) {
-      if (type === 'xstate.sendTo') visit.hasSent = true;
-      if (!type.startsWith('xstate.')) continue;
-      // Starting or stopping a timer or an actor makes its earlier end irrelevant.
-      visit.ended.delete(Object(params).id ?? Object(params).sendId);
-      learnFromAction(type, params as object);
-    }
+    for (const { type, params } of step.effects)
+      if (type.startsWith('xstate.')) learnFromAction(type, params as object);
     this.cost +=
       1 + (from ? activeNodesOf(from).length : 0) / 12 + step.size / 30 + visit.taken.length / 3;
   }
 }
 
-/** Sets the state that `step` returns, and the fault if it throws or its state is wrong. */
-export function runStep(visit: Visit, step: () => AnyMachineSnapshot, model: AnyModel): void {
-  try {
-    const state = step();
-    if (!visit.before && state.status === 'error') throw state.error;
-    visit.state = state;
-    checkState(visit, state, visit.taken, model);
-  } catch (error) {
-    fail(visit, error);
+/** A step that has yet to run. */
+export function newVisit(
+  before: Visit | undefined,
+  stimulus: Stimulus,
+  event: AnyEventObject,
+  moment: Moment,
+): Visit {
+  const depth = before ? before.depth + 1 : 0;
+  const ended = new Set([...(before?.ended ?? []), ...subjectOf(event)]);
+  return { before, stimulus, event, moment, depth, state: undefined, taken: [], ended };
+}
+
+/** Takes the step of a new visit. Sets its state, and its fault if it throws or the state is wrong. */
+export function runStep(
+  machine: AnyStateMachine,
+  model: AnyModel,
+  visit: Visit,
+  options: Pick<StepOptions, 'isWatched' | 'onBegin' | 'onTaken'>,
+): TakenStep {
+  const { before, event, moment } = visit;
+  const step = takeStep(machine, before?.state, event, {
+    ...options,
+    moment,
+    id: model.id,
+    onEnd: (state, { taken }) => checkState(visit, state, taken, model),
+  });
+
+  visit.state = step.state;
+  visit.taken.push(...step.taken);
+  if (step.thrown) pinned(moment, () => fail(visit, step.thrown?.error));
+  if (step.missingActor !== undefined) visit.missingActor = step.missingActor;
+  if (step.readsChild) visit.readsChild = true;
+
+  for (const { type, params } of step.effects) {
+    if (type === 'xstate.sendTo') visit.hasSent = true;
+    // Starting or stopping a timer or an actor makes its earlier end irrelevant.
+    if (type.startsWith('xstate.')) visit.ended.delete(Object(params).id ?? Object(params).sendId);
   }
+  return step;
 }
 
 function checkState(visit: Visit, state: AnyMachineSnapshot, taken: string[], model: AnyModel) {
