@@ -247,7 +247,8 @@ describe('mycelium-actors', registry, () => {
     cpSync(join(modules, 'mycelium-actors/examples'), empty.file('specs/examples'), {
       recursive: true,
     });
-    const used = ['typescript', 'croner', 'ws', '@types/ws', 'vitest'];
+    const testers = ['@playwright/test', '@testing-library/dom', '@testing-library/user-event'];
+    const used = ['typescript', 'croner', 'ws', '@types/ws', 'vitest', ...testers];
     await execa('npm', ['install', '--no-audit', '--no-fund', ...used], options);
     const flags = ['--strict', '--noEmit', '--allowImportingTsExtensions'];
     const sources = examples.map(({ path = '' }) => path);

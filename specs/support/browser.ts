@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core';
 
 /** The full browser also renders its own toolbars in headless mode, which doubles the CPU time. */
-const CHROMIUM = '/usr/bin/chromium-headless-shell';
+export const CHROMIUM = '/usr/bin/chromium-headless-shell';
 
 export const hasChromium = existsSync(CHROMIUM);
 
