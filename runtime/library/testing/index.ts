@@ -4,7 +4,7 @@
  * @module testing
  */
 export { modelTests } from './model-tests.ts';
-export type { ModelTestOptions, SystemUnderTest } from './model-tests.ts';
+export type { ModelTestOptions, SystemUnderTest } from './model-options.types.ts';
 export type { ModelTest, ModelTests, SnapshotOptions } from './model.types.ts';
 export type { SentMessage } from './model-run.ts';
 export { testMachine, type MachineFailure, type MachineTest } from './test-machine.ts';

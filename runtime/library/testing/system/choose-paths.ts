@@ -15,8 +15,13 @@ const DETOUR_STEPS_MAX = 10_000;
 /** A step on a rare path may have no key, and is then a state of its own. */
 const nodeOf = (stop: Stop | undefined): unknown => stop?.key ?? stop;
 
-/** Whether a step has invented data that may be outside its type. Such a step is a last resort. */
+/** Whether a path has invented data that may be outside its type. Such a path is a last resort. */
 const isDoubtful: (visit: Visit) => boolean = () => false;
+
+export const plausibleFirst = (stops: readonly Stop[]): Stop[] => [
+  ...stops.filter((stop) => !isDoubtful(stop)),
+  ...stops.filter(isDoubtful),
+];
 
 export const takenOn = ({ stops }: Route): string[] => stops.flatMap(({ taken }) => taken);
 
@@ -51,13 +56,9 @@ export class Paths {
     }
 
     const reached = new Set(this.#pathsFrom(start).map(({ edge }) => edge));
-    const doubtful = new Set<Stop | undefined>();
-    for (const edge of ordered) {
-      if (reached.has(edge) && this.#exact.has(edge.before)) this.#exact.add(edge);
-      if (isDoubtful(edge) || doubtful.has(edge.before)) doubtful.add(edge);
-    }
-    const place = (edge: Stop): number => Number(doubtful.has(edge));
-    this.edges = ordered.filter((edge) => reached.has(edge)).sort((a, b) => place(a) - place(b));
+    const usable = ordered.filter((edge) => reached.has(edge));
+    for (const edge of usable) if (this.#exact.has(edge.before)) this.#exact.add(edge);
+    this.edges = plausibleFirst(usable);
   }
 
   /** Whether a system can get to the state before this step, and then wait for its event. */

@@ -103,14 +103,15 @@ export class Routes {
       return verdict.type === 'impossible' ? undefined : { events, stops };
     }
 
-    const moves = new ModelRun(this.#machine, { id, input, checkTimers }).follow(events);
-    const steps = moves?.flatMap((move) => move.steps.map(({ event }) => ({ event, move })));
-    const end = steps?.reduce((before: Stop, { event, move }) => {
-      const stop = this.#step(before, event);
-      if (typeof move.action === 'object' && !isTaken(stop)) throw new Refused('a timer is first.');
-      return stop;
-    }, this.#start);
-    return end && { events, stops: stopsTo(end) };
+    const run = new ModelRun(this.#machine, { id, input, checkTimers });
+    // An earlier timer may lead to a state that ignores the next event.
+    const isPossible = run
+      .follow(events)
+      ?.every(
+        ({ action, steps: [step] }) =>
+          typeof action !== 'object' || step?.taken.length || step?.to.status === 'error',
+      );
+    return isPossible ? { events, stops: stopsTo(run.real.last as Stop) } : undefined;
   }
 
   /** Adds the internal events that `events` leaves out, and resolves names such as `done(charge)`. */

@@ -3,7 +3,7 @@ import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate
 import { awaitInvariants, checkInvariants } from '../invariants.ts';
 import { eventName, pathMermaid, stateName, withPath, type Step } from '../model-paths.ts';
 import { ModelRun, type SentMessage } from '../model-run.ts';
-import type { SystemUnderTest } from '../model-tests.ts';
+import type { SystemUnderTest } from '../model-options.types.ts';
 import { internalRank, type Route, type SystemModel } from './routes.ts';
 
 const IGNORED_HINT =

@@ -5,7 +5,7 @@ import { synchronous } from '../../../../supervisor/callbacks.ts';
 import { triggerOf } from '../../charts/chart.ts';
 import { ModelCoverage } from '../model-coverage.ts';
 import { isIgnored, keyOf, pathMermaid, stateName, stepName, withPath } from '../model-paths.ts';
-import type { ModelTestOptions } from '../model-tests.ts';
+import type { ModelTestOptions } from '../model-options.types.ts';
 import type { ModelTest, ModelTests } from '../model.types.ts';
 import { warn } from '../printable.ts';
 import { unhandledRejections } from '../rejections.ts';
@@ -13,7 +13,7 @@ import { firstOfEach, searchMachine } from '../search/search-machine.ts';
 import { pathTo, type Visit } from '../search/steps.ts';
 import { accepts, awaitedAfter, withStartEvents } from '../start-with.ts';
 import { transitionsOf } from '../uncovered.ts';
-import { Paths, takenOn } from './choose-paths.ts';
+import { Paths, plausibleFirst, takenOn } from './choose-paths.ts';
 import { Routes, internalRank, isTaken, refusal } from './routes.ts';
 import type { Route, Stop, SystemModel } from './routes.ts';
 import { runRoute } from './run-route.ts';
@@ -47,7 +47,7 @@ export function systemTests(machine: AnyStateMachine, options: Options): ModelTe
   const live = { nowMs: Date.now(), onlySamples: !guess };
   const model = { ...options, ...live, input, guess, samples } as SystemModel;
 
-  const { visits, passed, failures, warnings, isComplete } = searchMachine(machine, model);
+  const { visits, failures, warnings, isComplete } = searchMachine(machine, model);
   for (const warning of warnings) warn(warning);
   const [start] = visits as [Stop];
   if (start.fault?.kind === 'exception') {
@@ -57,7 +57,9 @@ export function systemTests(machine: AnyStateMachine, options: Options): ModelTe
   if (start.fault) throw start.fault.error;
 
   const steps = visits.filter((visit) => visit.before && !visit.fault && isTaken(visit)) as Stop[];
-  const guessed = passed.filter(({ before, stimulus }) => before && stimulus.guess);
+  const guessed = plausibleFirst(
+    steps.filter(({ stimulus, event }) => stimulus.guess || !event.type.startsWith('xstate.')),
+  );
   const invented = firstOfEach(guessed, 1, ({ taken }) => taken.join()).map(({ event }) => event);
   const known = firstOfEach([...samples, ...invented], 1, keyOf);
   const routes = new Routes(model, start, known);
@@ -122,10 +124,10 @@ export function systemTests(machine: AnyStateMachine, options: Options): ModelTe
 
 /** Returns the kind of transition that the name triggers. */
 function checkInternal(machine: AnyStateMachine, name: string): string {
-  const isNamed = transitionsOf(machine).find(
-    (one) => one.event !== '' && (triggerOf(one) === name || accepts(one.event, name)),
-  );
-  if (isNamed) return isNamed.kind;
+  const all = transitionsOf(machine).filter(({ event }) => event !== '');
+  const found =
+    all.find((one) => triggerOf(one) === name) ?? all.find(({ event }) => accepts(event, name));
+  if (found) return found.kind;
   throw refusal(machine, `\`internal\` lists ${name}, for which the machine has no transition.`);
 }
 
