@@ -1,5 +1,6 @@
 /** Recognizes secrets by the name of their field, for the inspector and the event log. */
 import { SECRET, withoutArguments, withoutValues } from './secrets.ts';
+import { temporalTypeOf } from './temporal.ts';
 
 export const SECRET_NAME = new RegExp(
   'secret|token|passw|pwd|private|seed|share|credential|cookie|authorization|' +
@@ -26,7 +27,7 @@ const COMMAND_FIELDS = /command(?:_?line)?$|^(?:cmd|entrypoint|release|backup)$/
 export const isHarmless = (name: string, value: unknown): boolean =>
   typeof value === 'number'
     ? !/(password|passwd|pwd)$/i.test(name)
-    : value === null || value === undefined || typeof value === 'boolean' || value instanceof Date;
+    : typeof (value ?? false) === 'boolean' || value instanceof Date || !!temporalTypeOf(value);
 
 const isCommand = (key: string, item: unknown): item is readonly string[] =>
   Array.isArray(item) && typeof item[0] === 'string' && COMMAND_FIELDS.test(key);

@@ -5,7 +5,7 @@ import type { FailureSource } from './failure.ts';
 /** The errors of durable actors and the journal, by code. */
 export const JOURNAL_ERRORS = {
   MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE: {
-    hint: 'Keep plain data in the context: JSON, and Date, Map, Set, bigint and Error.',
+    hint: 'Keep plain data in the context: JSON, and Date, Temporal values, Map, Set, bigint and Error.',
     explain:
       'A child with `resume: snapshot` holds a value that cannot be serialized: a function, a symbol, ' +
       'a class instance, a getter, a symbol key, a cycle, an actor that is not its own child, a listener ' +

@@ -1,6 +1,8 @@
 /** Checks the snapshot of an operator's repair, and recovers the usable parts of a damaged record. */
 import { isRecord } from '../../machines/kernel/json.ts';
+import { TEMPORAL_TYPES, temporalFrom, temporalJson } from '../../machines/kernel/temporal.ts';
 import { RECORD_FORMAT, fieldsIn, type DurableRecord } from './record.ts';
+import { isEqual } from './releases/equal-data.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -102,8 +104,23 @@ function areDistinct(items: readonly unknown[]): boolean {
 
 const isPair = (entry: unknown): entry is unknown[] => Array.isArray(entry) && entry.length === 2;
 
-/** For each `$type`: what its `value` must be, the check for that, and its other fields. */
-const TAGS: Readonly<Record<string, [string, (value: unknown) => boolean, ...string[]]>> = {
+/** What the `value` of a `$type` must be, the check for that, and its other fields. */
+type Tag = [string, (value: unknown) => boolean, ...string[]];
+
+const temporalTag = (type: string): Tag => [
+  `a text that ${type}.from accepts`,
+  (value) => {
+    try {
+      // From fields, `from` would ignore a misspelt one, and turn 30 February into the 28th.
+      const json = temporalJson(temporalFrom(type, value, 'reject'));
+      return typeof value === 'string' || isEqual(json, value);
+    } catch {
+      return false;
+    }
+  },
+];
+
+const TAGS: Readonly<Record<string, Tag>> = {
   Date: ['a date such as "2027-01-31", or with a time zone, "2027-01-31T10:00+01:00"', isClearDate],
   bigint: [
     'a string of digits',
@@ -121,6 +138,7 @@ const TAGS: Readonly<Record<string, [string, (value: unknown) => boolean, ...str
   undefined: ['absent', (value) => value === undefined],
   Object: ['an object', isRecord, 'prototype'],
   Error: ['an object', isRecord, 'fields', 'keys', 'base', 'class'],
+  ...Object.fromEntries(TEMPORAL_TYPES.map((type) => [type, temporalTag(type)])),
 };
 
 function problemOf({ $type: type, value, ...others }: Fields): string | undefined {

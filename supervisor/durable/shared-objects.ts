@@ -3,6 +3,7 @@
  * The record has a full copy in each place, so no reader depends on this. It also lists the places,
  * and a restore joins the copies that are still equal, which a migration or a repair may have changed.
  */
+import { isTemporal } from '../../machines/kernel/temporal.ts';
 import { hasActiveNodes } from '../xstate/internals.ts';
 import { irregularityOf, unserialisable } from './plain-json.ts';
 import { isEqual } from './releases/equal-data.ts';
@@ -34,7 +35,9 @@ function isData(value: unknown): value is object {
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Object.prototype) return !hasActiveNodes(value);
   if (prototype === null || Array.isArray(value) || value instanceof Date) return true;
-  return value instanceof Map || value instanceof Set || value instanceof Error;
+  return (
+    value instanceof Map || value instanceof Set || value instanceof Error || isTemporal(value)
+  );
 }
 
 /** Returns an array or a plain object with the value's contents. */

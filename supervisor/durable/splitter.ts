@@ -2,6 +2,7 @@
  * Cuts the large values of an actor into parts. It recognizes an unchanged part by the identity of
  * its items, and freezes them, because a change in place would not be stored.
  */
+import { isTemporal } from '../../machines/kernel/temporal.ts';
 import {
   NO_PARTS,
   RUN_KEY,
@@ -318,7 +319,8 @@ export class Splitter {
     } else if (prototype === Map.prototype || prototype === Set.prototype) {
       for (const item of value as Set<unknown>)
         if ((chars += this.#charsOf(item, max - chars, depth + 1)) > max) break;
-    } else this.#fits = false;
+    } else if (isTemporal(value)) return 70;
+    else this.#fits = false;
     return chars;
   }
 }

@@ -3,6 +3,7 @@
  * hold sockets or functions, so the parts that cannot be stored are left out and listed.
  */
 import { RetryableError, TerminalError, errorMessage } from '../../machines/kernel/coded-error.ts';
+import { isTemporal } from '../../machines/kernel/temporal.ts';
 import { areErrorClasses } from '../error-classes.ts';
 import { HTTP_SECRETS, REQUEST_PART, httpDataIn, isHttpError } from './http-errors.ts';
 
@@ -152,7 +153,7 @@ export class StorableCopy {
     if (object instanceof Error) return this.#copyError(object, at);
 
     const prototype = Object.getPrototypeOf(object) as object | null;
-    if (prototype === Date.prototype) return object;
+    if (prototype === Date.prototype || isTemporal(object)) return object;
     if (prototype === Object.prototype || prototype === null) {
       const keys = Object.keys(object);
       const fields = this.#copyFields(object, keys, at);

@@ -14,6 +14,7 @@ import type {
   Snapshot,
   SnapshotFrom,
 } from 'xstate';
+import { cloneWith } from './clone.ts';
 
 import { supervisorError } from '../errors.ts';
 import type { Unmirrored } from '../xstate/shape.ts';
@@ -155,7 +156,7 @@ function unclonableIn(value: unknown, at: string, depth: number): string | undef
 
 function refusedByClone(value: object, at: string): string | undefined {
   try {
-    structuredClone(value);
+    cloneWith(structuredClone, value);
     return undefined;
   } catch (cause) {
     const name = at === '' ? 'the value' : at;

@@ -7,6 +7,7 @@ import { parentPort, workerData } from 'node:worker_threads';
 import type { AnyActorLogic, EventObject, Snapshot } from 'xstate';
 import { resumeChildren } from '../../../supervisor/xstate/child-machines.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
+import { cloneWith, unpacked } from '../../../supervisor/threads/clone.ts';
 import { isPromiseLogic } from '../../../supervisor/calls/call-policy.ts';
 import { withKey } from '../../../supervisor/calls/stored-promise.ts';
 import { RESUME_COMMAND, STOP_COMMAND } from '../../../supervisor/delivery/commands.ts';
@@ -38,7 +39,7 @@ import {
 /** The maximum number of transitions reported per batch of events. */
 const TAKEN_MAX = 100;
 
-const { order, counters, beatMs } = workerData as ThreadData;
+const { order, counters, beatMs } = unpacked(workerData as ThreadData);
 const { path, incarnation } = order;
 const defer = (slice: () => void): void => void setImmediate(slice);
 const queue = new RunQueue(defer, undefined, nodeAttribution);
@@ -104,7 +105,7 @@ function flush(): void {
 /** Posts to the parent thread. A value that cannot be cloned crashes this child. */
 function post(facts: readonly WireFact[]): void {
   try {
-    parentPort?.postMessage(facts, []);
+    cloneWith((message) => parentPort?.postMessage(message, []), facts);
   } catch (cause) {
     const error = supervisorError(
       'MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE',
@@ -216,7 +217,8 @@ function changed(): void {
   flushSoon();
 }
 
-function receive(message: ToThread): void {
+function receive(posted: ToThread): void {
+  const message = unpacked(posted);
   if (!cell || cell.exit) return;
   if (message.type === 'stop') stop(cell);
   else

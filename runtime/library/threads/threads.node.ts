@@ -9,6 +9,7 @@ import { accessSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import type { Worker } from 'node:worker_threads';
 import type { EventObject } from 'xstate';
+import { cloneWith, unpacked } from '../../../supervisor/threads/clone.ts';
 import { supervisorError } from '../../../supervisor/errors.ts';
 import type { ThreadFact, ThreadLink, ThreadOrder, Threads } from '../../../supervisor/index.ts';
 import {
@@ -167,15 +168,18 @@ class NodeThread implements ThreadLink {
     this.#turn = setTimeout(() => this.#leaveStart(), START_TURN_MS);
     this.#turn.unref();
     // Under `node --watch`, Node also posts an object for each module that the thread loads.
-    worker.on('message', (facts: WireFact[]) => Array.isArray(facts) && this.#onMessage(facts));
+    worker.on('message', (message: WireFact[]) => {
+      const facts = unpacked(message);
+      if (Array.isArray(facts)) this.#onMessage(facts);
+    });
     worker.on('error', (error) => this.#fail(this.#causeOf(error)));
     worker.on('exit', (code) => this.#exited(code));
-    for (const message of this.#early) worker.postMessage(message, []);
+    for (const message of this.#early) this.#send(message);
     this.#early = [];
     if (checkMs > 0) this.#watch(checkMs, limitMs);
   }
 
-  #startWorker(workerData: ThreadData): Worker | undefined {
+  #startWorker(data: ThreadData): Worker | undefined {
     const { path, place } = this.#order;
     try {
       // Resolve the entry lazily. A bundle may lack the file or `import.meta.url`, and never need a
@@ -185,7 +189,7 @@ class NodeThread implements ThreadLink {
       const threads = process.getBuiltinModule('node:worker_threads');
       return new threads.Worker(entry, {
         name: path,
-        workerData,
+        workerData: cloneWith(structuredClone, data),
         env: threadEnv(),
         resourceLimits: place.resourceLimits,
       });
@@ -223,7 +227,7 @@ class NodeThread implements ThreadLink {
 
   #send(message: ToThread): void {
     if (this.isEnded) return;
-    if (this.#worker) this.#worker.postMessage(message, []);
+    if (this.#worker) cloneWith((one) => this.#worker?.postMessage(one, []), message);
     else this.#early.push(message);
   }
 

@@ -17,6 +17,7 @@ import {
   vi,
 } from 'vitest';
 import { createMachine, waitFor } from 'xstate';
+import { TEMPORALS, detailsOf } from '../../support/durable/temporal.ts';
 import { checkRelease, savedRelease } from '../../../runtime/library/testing/index.ts';
 import { postgresJournal, startTree } from '../../../runtime/index.ts';
 import { connectTo } from '../../../runtime/library/storage/postgres/connections.postgres.ts';
@@ -1157,6 +1158,14 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await (await startTree(withCarts({}), { journal })).stop();
     expect(await run()).toMatchObject({ exitCode: 0, stderr: '' });
     expect(await itemsOf(await start({}, withCarts({})), 'shop/cart/a')).toEqual([1]);
+  });
+
+  it('keep Temporal values', async () => {
+    const first = await start();
+    await first.sendDurably(ORDER, add(TEMPORALS), { timeoutMs: HOUR });
+    await first.stop();
+    const [values] = await itemsOf(await start(), ORDER);
+    expect(detailsOf(values)).toEqual(detailsOf(TEMPORALS));
   });
 
   it('are restored from a dump of format 1, with ids, messages and timers', async () => {

@@ -10,6 +10,7 @@ import {
   type TreeInspection,
   type TreeOptions,
 } from '../../../supervisor/index.ts';
+import { TEMPORALS, detailsOf } from '../../support/durable/temporal.ts';
 import { scratch } from '../../support/scratch.ts';
 import { World, module, placed, threadsOf } from '../../support/threads/thread-world.ts';
 import { errorWith } from '../../support/thrown-code.ts';
@@ -53,6 +54,21 @@ describe('a child in a thread', () => {
     world.send({ type: 'finish' });
     expect(await gone).toMatchObject({ type: 'down', reason: { type: 'normal' } });
     expect(world.tree.whichChildren('r')).toMatchObject([{ status: 'stopped' }]);
+  });
+
+  it('keeps Temporal values in its input, events, snapshots and output', async () => {
+    const keeper = { module: new URL('keeper.machine.ts', module), export: 'default' };
+    await using world = await World.of([
+      placed({ restart: 'temporary', input: TEMPORALS }, keeper),
+    ]);
+    const output = toPromise(world.tree.actor('r/a'));
+    world.send({ type: 'keep', data: new Set(TEMPORALS) });
+    await until(() => world.tree.snapshotOf('r/a').value === 'kept');
+    const { context } = world.tree.snapshotOf('r/a');
+    world.send({ type: 'finish' });
+
+    for (const values of [context.input, context.data, (await output).data])
+      expect(detailsOf(values)).toEqual(detailsOf(TEMPORALS));
   });
 
   it('crashes on a step that never settles, and the event becomes a dead letter', async () => {

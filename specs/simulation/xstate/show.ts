@@ -24,6 +24,8 @@ export function show(value, depth = 0): string {
   }
   if (value instanceof Error) return `Error(${withoutIds(value.message)} ${value['status'] ?? ''})`;
   if (value instanceof Date) return `Date(${value.getTime()})`;
+  const tag = value[Symbol.toStringTag];
+  if (tag?.startsWith('Temporal.')) return `${tag}(${value})`;
   if (value instanceof Map || value instanceof Set)
     return `${value.constructor.name}${inner([...value])}`;
   if (Array.isArray(value)) return `[${value.map(inner).join(', ')}]`;

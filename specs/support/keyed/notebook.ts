@@ -7,6 +7,7 @@ import { seeded } from '../seeded.ts';
 /** Each needs a mark or an escape, or looks like a reference to a part. */
 const ODD = [
   () => new Date(7),
+  () => new Temporal.Instant(7n),
   () => undefined,
   () => -0,
   () => 5n,

@@ -1,5 +1,6 @@
 /** Stores a child machine's input, and computes the context fields that a later release adds. */
 import { withoutCredentials } from '../../../machines/kernel/secrets.ts';
+import { cloneOf } from '../../threads/clone.ts';
 import type { ActorInternals } from '../../xstate/shape.ts';
 import { escaped, type Replacer } from '../placeholders.ts';
 import { plainJsonOf } from '../plain-json.ts';
@@ -104,9 +105,9 @@ function roomAfter(value: unknown, chars: number): number {
  * has. An omitted field that is still missing comes from the context field of the same name.
  */
 export function inputFrom({ input, omitted = [] }: Origin, current: unknown, context: object = {}) {
-  const known = input === undefined ? current : filled(structuredClone(input), current);
+  const known = input === undefined ? current : filled(cloneOf(input), current);
   const namesakes = Object.entries(context).filter(([name]) => omitted.includes(name));
-  return filled(known, structuredClone(Object.fromEntries(namesakes)));
+  return filled(known, cloneOf(Object.fromEntries(namesakes)));
 }
 
 function filled(value: unknown, defaults: unknown): unknown {

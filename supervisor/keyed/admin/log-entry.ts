@@ -3,6 +3,7 @@ import type { AnyEventObject, EventObject } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { isHarmless, isSecretEvent, redactField } from '../../../machines/kernel/secret-fields.ts';
 import { SECRET, withoutCredentials, withoutPasswords } from '../../../machines/kernel/secrets.ts';
+import { temporalTypeOf } from '../../../machines/kernel/temporal.ts';
 import { isThenable, notSynchronous } from '../../callbacks.ts';
 import { storedLabel } from '../../durable/state-label.ts';
 import { senderIn } from '../../durable/stored-sender.ts';
@@ -48,6 +49,7 @@ function withoutSecrets(value: unknown, budget: { left: number }, depth = 0): un
     return typeof value === 'function' ? undefined : value;
 
   if (value instanceof Date) return new Date(value);
+  if (temporalTypeOf(value)) return value;
   if (value instanceof Error)
     return { name: value.name, message: withoutCredentials(errorMessage(value)) };
   if (ArrayBuffer.isView(value)) return `(${value.byteLength} bytes)`;

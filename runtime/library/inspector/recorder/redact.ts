@@ -10,6 +10,7 @@ import {
   withoutCredentials,
   withoutPasswords,
 } from '../../../../machines/kernel/secrets.ts';
+import { temporalTypeOf } from '../../../../machines/kernel/temporal.ts';
 import { hasActiveNodes } from '../../../../supervisor/xstate/internals.ts';
 import type { Json } from '../ui/wire.types.ts';
 
@@ -67,7 +68,7 @@ export function eventDetail(event: { readonly type: string }, name?: string): st
 
 /** The most characters of a payload shown in the log. */
 const PAYLOAD_MAX = 300;
-const QUOTED_KIND = /"(\((?:secret|(?:date|bigint|actor) [^"]*)\))"/g;
+const QUOTED_KIND = /"(\((?:secret|(?:date|bigint|actor|Temporal\.\w+) [^"]*)\))"/g;
 
 /**
  * Formats a payload on one line: `cents: 1299, by: "ann"`. If `name` suggests a secret, as
@@ -113,6 +114,8 @@ function show(value: unknown, depth: number, budget: Budget): Json {
   if (typeof value === 'bigint') return `(bigint ${showText(String(value), budget)})`;
   if (typeof value !== 'object') return `(${typeof value})`;
   if (value instanceof Date) return `(date ${value.toJSON() ?? 'invalid'})`;
+  if (temporalTypeOf(value))
+    return `(${temporalTypeOf(value)} ${(value as Temporal.Instant).toString()})`;
   if (value instanceof URL || value instanceof RegExp) return showText(String(value), budget);
   if (
     'send' in value &&

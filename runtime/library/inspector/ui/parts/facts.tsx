@@ -351,7 +351,9 @@ function Field({ name, value, before, isChanged }: FieldProps) {
   const isNested =
     value !== null &&
     typeof value === 'object' &&
-    /^.{35}|"\((date |bigint |actor |any |undefined|function)/.test(JSON.stringify(value));
+    /^.{35}|"\((date |Temporal\.|bigint |actor |any |undefined|function)/.test(
+      JSON.stringify(value),
+    );
   if (!isNested)
     return (
       <div class={classes} title={title}>
@@ -373,7 +375,7 @@ function Field({ name, value, before, isChanged }: FieldProps) {
 }
 
 /** The recorder's notation for values that JSON cannot represent. */
-const KIND = /^\((date|bigint|actor) (.*)\)$/;
+const KIND = /^\((date|bigint|actor|Temporal\.\w+) (.*)\)$/;
 
 function leaf(value: Json): ComponentChild {
   if (value === '(secret)') return <span class="secret">secret</span>;
@@ -381,9 +383,9 @@ function leaf(value: Json): ComponentChild {
     return <i class="soft">{value.slice(1, -1)}</i>;
   const [, kind, text = ''] = (typeof value === 'string' && KIND.exec(value)) || [];
   if (kind === 'bigint') return <span class="number">{text}n</span>;
-  if (kind === 'date')
+  if (kind === 'date' || kind?.startsWith('Temporal.'))
     return (
-      <time class="number" title={new Date(text).toString()}>
+      <time class="number" title={kind === 'date' ? new Date(text).toString() : kind}>
         {text}
       </time>
     );

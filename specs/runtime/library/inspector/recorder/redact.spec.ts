@@ -35,6 +35,11 @@ describe('shown, which converts a value to redacted JSON', () => {
 
   it.each([
     [{ tokenExpiresAt: new Date(0) }, { tokenExpiresAt: '(date 1970-01-01T00:00:00.000Z)' }],
+    [
+      { tokenExpiresAt: new Temporal.Instant(1n) },
+      { tokenExpiresAt: '(Temporal.Instant 1970-01-01T00:00:00.000000001Z)' },
+    ],
+    [[new Temporal.Duration(0, 0, 0, 3)], ['(Temporal.Duration P3D)']],
     [new Date(Number.NaN), '(date invalid)'],
     [new URL('https://ann:canary@example.com'), `https://ann:${SECRET}@example.com/`],
     [createActor(createMachine({}), { id: 'ann' }), '(actor ann)'],
