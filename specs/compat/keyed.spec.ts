@@ -20,6 +20,9 @@ import { scratch } from '../support/scratch.ts';
 import { dayOf, nestedShop } from './nested.mjs';
 import { LOOKALIKES, refsShop } from './refs.mjs';
 
+/** A time at which no id in a fixture has expired, and no timer is due. */
+const now = Date.UTC(2026, 0, 1);
+
 function openCopy(folder, fixture) {
   const path = folder.file('shop.sqlite');
   writeFileSync(
@@ -35,7 +38,7 @@ it('restores keyed and unkeyed actors that are stored in parts, even without the
   using folder = scratch();
   const others = [{ id: 'one', logic: orderOf(), resume: 'snapshot' }];
   const journal = openCopy(folder, 'keyed-parts');
-  await using tree = await startTestTree(shopOf({ others }), { journal });
+  await using tree = await startTestTree(shopOf({ others }), { journal, now });
   for (const path of ['shop/order/42', 'shop/one'])
     expect((await tree.read(path)).context.items).toEqual([largeItem()]);
   expect(await itemsOf(tree, 'shop/order/42')).toEqual([largeItem()]);
@@ -47,7 +50,7 @@ it.each([
   ['keyed-4-nested', 1],
 ])('keeps the age of a parent state from %s when its substate changes', async (fixture, day) => {
   using folder = scratch();
-  await using tree = await startTestTree(nestedShop, { journal: openCopy(folder, fixture) });
+  await using tree = await startTestTree(nestedShop, { journal: openCopy(folder, fixture), now });
   const sinceOf = async (state) => (await tree.cluster.list('shop/order', { state }))[0].sinceMs;
   await tree.sendDurably('shop/order/1', { type: 'note' }, { until: 'applied' });
   expect([await sinceOf('open'), await sinceOf('open.paid')]).toEqual([dayOf(day), dayOf(1)]);
@@ -67,7 +70,7 @@ it('returns the stored outcomes of keyed and unkeyed actors from a file of forma
   using folder = scratch();
   const others = [{ id: 'one', logic: orderOf(), resume: 'snapshot' }];
   const journal = openCopy(folder, 'keyed-4');
-  await using tree = await startTestTree(shopOf({ others }), { journal });
+  await using tree = await startTestTree(shopOf({ others }), { journal, now });
   for (const path of ['shop/order/42', 'shop/one']) {
     const receipt = await tree.sendDurably(path, add(1), { id: 'a', until: 'applied' });
     expect(receipt).toMatchObject({ isDuplicate: true, isHandled: true });
@@ -78,7 +81,7 @@ it('returns the stored outcomes of keyed and unkeyed actors from a file of forma
 
 it('keeps an actor from a file of format 3 paused, with its history, dead letter and messages', async () => {
   using folder = scratch();
-  await using tree = await startTestTree(shopOf(), { journal: openCopy(folder, 'keyed-3') });
+  await using tree = await startTestTree(shopOf(), { journal: openCopy(folder, 'keyed-3'), now });
   const { cluster } = tree;
   expect(await cluster.count('shop/order')).toEqual([
     { state: 'open', actors: 2, suspended: 1, held: 1 },
@@ -94,14 +97,14 @@ it('keeps an actor from a file of format 3 paused, with its history, dead letter
 
 it('resumes a held actor from a file of format 2, with its parked messages in order', async () => {
   using folder = scratch();
-  await using tree = await startTestTree(shopOf(), { journal: openCopy(folder, 'keyed-2') });
+  await using tree = await startTestTree(shopOf(), { journal: openCopy(folder, 'keyed-2'), now });
   expect(await itemsOf(tree, 'shop/order/42')).toEqual([1, 2, 3]);
 });
 
 it('restores keyed actors from a file of format 1, with ids, messages and timers', async () => {
   using folder = scratch();
   const journal = openCopy(folder, '51a473f9');
-  await using tree = await startTestTree(shopOf(), { journal });
+  await using tree = await startTestTree(shopOf(), { journal, now });
   await tree.sendDurably('shop/order/42', add(1), { id: 'a' });
   expect(await itemsOf(tree, 'shop/order/42')).toEqual([1, new Date(2)]);
   expect(await tree.cluster.list('shop/order', { state: 'waiting' })).toMatchObject([
@@ -116,7 +119,10 @@ it.each(['shop/order/1', 'shop/one'])(
   'restores the placeholders and escaped keys of %s',
   async (path) => {
     using folder = scratch();
-    await using tree = await startTestTree(refsShop, { journal: openCopy(folder, 'keyed-refs') });
+    await using tree = await startTestTree(refsShop, {
+      journal: openCopy(folder, 'keyed-refs'),
+      now,
+    });
     expect(await tree.ask(path, { type: 'check' })).toMatchObject({
       data: LOOKALIKES,
       found: { isSelf: true, peer: 'shop/order/2', stopped: 'stopped', matches: true },
@@ -130,7 +136,7 @@ it('delivers a stored message with escaped keys, and verifies a stored checksum'
   databaseOf(journal).exec(
     `UPDATE mesh_actor SET record = replace(record, '"plain"', '"plane"') WHERE path = 'shop/order/1'`,
   );
-  await using tree = await startTestTree(refsShop, { journal });
+  await using tree = await startTestTree(refsShop, { journal, now });
   await tree.cluster.resume('shop/order/2');
   expect((await tree.ask('shop/order/2', { type: 'check' })).data).toEqual(LOOKALIKES);
   await tree.sendDurably('shop/order/1', { type: 'check' });

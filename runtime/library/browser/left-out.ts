@@ -18,6 +18,7 @@ const nothing = (): undefined => undefined;
 export {
   unreachable as Persistence,
   unreachable as ThreadActor,
+  unreachable as assertClonable,
   unreachable as movedJournal,
   no as isThreadLogic,
   nothing as snapshotWhileDown,

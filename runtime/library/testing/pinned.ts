@@ -2,6 +2,7 @@
 import nodeCrypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import { resetStandIns } from './behaviour/stand-in.ts';
+import { withPresent } from './present.ts';
 
 /** The time of a step and the seed of its random numbers. */
 export interface Moment {
@@ -14,6 +15,8 @@ export interface Moment {
 /** A request for more bytes may fill a library's pool, which would hand them out after the step. */
 const PINNED_BYTES_MAX = 127;
 
+/** The global is a getter, which is slow. */
+const { crypto } = globalThis;
 const ORIGINAL = {
   random: Math.random,
   uuid: crypto.randomUUID,
@@ -41,9 +44,9 @@ function random(): number {
 }
 
 function now(): number {
-  if (!current) return Date.now();
-  current.moment.isRead = true;
-  return current.moment.nowMs;
+  const { moment } = current!;
+  moment.isRead = true;
+  return moment.nowMs;
 }
 
 const randomUUID = (): ReturnType<typeof crypto.randomUUID> =>
@@ -76,30 +79,22 @@ const NODE_FUNCTIONS = {
   },
 };
 
-/** A `Date` that gets the present from `read`. */
-export const dateWith = (date: DateConstructor, read: () => number): DateConstructor =>
-  new Proxy(date, {
-    construct: (real, args, target) =>
-      Reflect.construct(real, args.length > 0 ? args : [read()], target),
-    apply: (real) => new real(read()).toString(),
-    get: (real, key) => (key === 'now' ? read : Reflect.get(real, key)),
-  });
-
 /** Runs one synchronous step. A random function that the user's test has mocked stays mocked. */
 export function pinned<Result>(moment: Moment | undefined, step: () => Result): Result {
   if (moment === undefined || current) return step();
-  const real = [Date, Math.random, crypto.randomUUID, crypto.getRandomValues] as const;
+  const real = { random: Math.random, uuid: crypto.randomUUID, values: crypto.getRandomValues };
   // A loaded file may have stand-ins for the browser's globals, and their limit applies to one step.
   resetStandIns();
   current = { moment, state: Math.imul(moment.seed, 0x9e3779b1) };
-  globalThis.Date = dateWith(Date, now);
   if (Math.random === ORIGINAL.random) Math.random = random;
   if (crypto.randomUUID === ORIGINAL.uuid) crypto.randomUUID = randomUUID;
   if (crypto.getRandomValues === ORIGINAL.values) crypto.getRandomValues = getRandomValues;
   try {
-    return step();
+    return withPresent(now, step);
   } finally {
-    [globalThis.Date, Math.random, crypto.randomUUID, crypto.getRandomValues] = real;
+    Math.random = real.random;
+    crypto.randomUUID = real.uuid;
+    crypto.getRandomValues = real.values;
     current = undefined;
   }
 }

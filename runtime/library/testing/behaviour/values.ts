@@ -2,6 +2,13 @@
 import { createHash } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { types } from 'node:util';
+import {
+  TEMPORAL_TYPES,
+  isTemporal,
+  temporalFrom,
+  temporalJson,
+  temporalTypeOf,
+} from '../../../../machines/kernel/temporal.ts';
 import { hasActiveNodes } from '../../../../supervisor/xstate/internals.ts';
 import { mapLeaves } from '../in-place.ts';
 import { isPlain, standIn, standInPath } from './stand-in.ts';
@@ -15,14 +22,29 @@ const RESULT_LENGTH_MAX = 200;
 /** Ids and times that a module makes while it loads cannot be pinned, so results mask them. */
 const RANDOM_ID =
   /\b(?:[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|(?=\d*[a-f])[\da-f]{12,32}|(?<=")\d{12,32}(?<!000)(?=")|x:\d+)\b/g;
-const TIME = /\b(?:\d{13}|\d{4}-\d\d-\d\dT[\d:.]{12}Z)\b/g;
+const TIME =
+  /(?<=Temporal\.\w+\(")\d{4}-\d\d-\d\dT[^"]+|\b(?:\d{13}|\d{4}-\d\d-\d\dT[\d:.]{12,18}Z)\b/g;
+const HAS_OFFSET = /T[\d:.]+[Z+-]/;
 const MINUTE_MS = 60_000;
 /** Unlike `Date`, this and the uptime are neither pinned nor faked. */
 const STARTED_MS = performance.timeOrigin;
-const ageOf = (time: string | number): number =>
-  STARTED_MS +
-  process.uptime() * 1_000 -
-  (typeof time === 'number' ? time : Number(time) || Date.parse(time));
+/** A module that reads a local time does so before a replay changes the time zone. */
+const ZONE_OFFSET_MS = new Date(STARTED_MS).getTimezoneOffset() * MINUTE_MS;
+
+function ageOf(time: string | number): number {
+  const iso = String(time).replace(/\[.*/, '');
+  const ms = HAS_OFFSET.test(iso) ? Date.parse(iso) : Date.parse(`${iso}Z`) + ZONE_OFFSET_MS;
+  return (
+    STARTED_MS + process.uptime() * 1_000 - (typeof time === 'number' ? time : Number(time) || ms)
+  );
+}
+
+/** Writes `ms` in the form of `time`. */
+function timeLike(time: string, ms: number): string {
+  if (Number(time)) return String(ms);
+  const iso = new Date(ms).toISOString().slice(0, HAS_OFFSET.test(time) ? undefined : -1);
+  return iso + time.replace(/^[^[]*/, '');
+}
 
 /** Whether a time is within a minute of the life of this process. */
 function isNow(time: string | number): boolean {
@@ -129,6 +151,8 @@ export class Values {
         : this.#lossy('Function');
     if (Array.isArray(value)) return `[${Array.from(value, inner).join(', ')}]`;
     if (types.isDate(value)) return `Date(${JSON.stringify(value)})`;
+    if (temporalTypeOf(value))
+      return isTemporal(object) ? temporalText(value) : this.#lossy(temporalText(value));
     if (types.isMap(value)) return `Map(${inner([...value])})`;
     if (types.isSet(value)) return `Set(${inner([...value])})`;
     if (isActor(value)) return this.#lossy(`Actor(${actorName(value)})`);
@@ -157,11 +181,17 @@ export class Values {
 /** A sample that was made from the real time keeps its distance from the present, in minutes. */
 function onFixedClock(time: string): string {
   const minutes = Math.round(ageOf(time) / MINUTE_MS);
-  if (!(Math.abs(minutes) <= 7 * 24 * 60)) return time;
-
-  const ms = NOW_MS - minutes * MINUTE_MS;
-  return Number(time) ? String(ms) : new Date(ms).toISOString();
+  return Math.abs(minutes) <= 7 * 24 * 60 ? timeLike(time, NOW_MS - minutes * MINUTE_MS) : time;
 }
+
+const temporalText = (value: unknown): string =>
+  `${temporalTypeOf(value)}(${JSON.stringify(temporalJson(value))})`;
+
+/** The time zone of `Temporal.Now` is that of this computer. */
+const fixedNowIn = (text: string): string =>
+  text.replace(TIME, (time) =>
+    isNow(time) ? timeLike(time, NOW_MS).replace(/\[[^=\]]*]/, '[UTC]') : time,
+  );
 
 /**
  * Replaces the times that `mask` would call `(now)` with the time of the replay. They keep no
@@ -171,16 +201,16 @@ export const withFixedNow = (data: unknown): unknown =>
   mapLeaves(data, (value) => {
     if (typeof value === 'number') return isNow(value) ? NOW_MS : value;
     if (types.isDate(value)) return isNow(value.getTime()) ? new Date(NOW_MS) : value;
-    if (typeof value !== 'string') return value;
-    return value.replace(TIME, (time) => {
-      if (!isNow(time)) return time;
-      return Number(time) ? String(NOW_MS) : new Date(NOW_MS).toISOString();
-    });
+    if (typeof value === 'string') return fixedNowIn(value);
+
+    const text = isTemporal(Object(value)) ? temporalText(value) : '';
+    return fixedNowIn(text) === text ? value : read(fixedNowIn(text));
   });
 
 const WORDS: Record<string, unknown> = { true: true, false: false, null: null, undefined, NaN };
 const MAKERS: Record<string, (first: never, second: never) => unknown> = {
   Date: (text: string | null) => new Date(text ?? NaN),
+  ...Object.fromEntries(TEMPORAL_TYPES.map((type) => [type, (json) => temporalFrom(type, json)])),
   Map: (entries: []) => new Map(entries),
   Set: (items: []) => new Set(items),
   // A real stack has the paths of this computer.

@@ -26,6 +26,7 @@ import { pathOfRef } from '../../../../supervisor/durable/stored-refs.ts';
 import { setIdGenerator } from '../../../../supervisor/xstate/internals.ts';
 import { CELL, PathRef, internals } from '../../../../supervisor/xstate/shape.ts';
 import { createTree } from '../../../../supervisor/index.ts';
+import { interceptUntil, readers } from '../present.ts';
 import { VirtualClock, settle } from '../virtual-clock.ts';
 import type { ExploredActor } from './explore.types.ts';
 import type { Reach } from './reach.ts';
@@ -73,6 +74,8 @@ export interface ActorStep extends Effects {
 const FAR_MS = 1e14;
 /** The number of steps per actor that are run twice to detect a dependency on time or randomness. */
 const RECHECKS_MAX = 100;
+/** The second run is this much later, so that every field of the date differs. */
+const RECHECK_AFTER_MS = 400 * 86_400_000 + 3_661_001;
 const RANDOM = { fraction: () => 0.5, hex: (bytes: number) => '00'.repeat(bytes) };
 
 const noEffects = (): Effects => ({ messages: [], started: [], actions: [], awaited: [] });
@@ -89,6 +92,7 @@ export class ActorSteps implements EffectSink {
   readonly unmodelled: Set<string>;
   readonly handlesResume: boolean;
   readonly reach: Reach;
+  readonly #nowMs: number;
   readonly #resuming: AnyStateMachine;
   /** A copy that is not sent `mesh.resume`, because only a crash is a real restart. */
   readonly #continuing: AnyStateMachine;
@@ -98,7 +102,14 @@ export class ActorSteps implements EffectSink {
   #effects = noEffects();
   #promises = new Map<string, PromiseWithResolvers<unknown>>();
 
-  constructor(path: string, child: ChildSpec, unmodelled: Set<string>, reach: Reach) {
+  constructor(
+    path: string,
+    child: ChildSpec,
+    unmodelled: Set<string>,
+    reach: Reach,
+    nowMs: number,
+  ) {
+    this.#nowMs = nowMs;
     this.reach = reach;
     this.path = path;
     this.child = child;
@@ -148,7 +159,7 @@ export class ActorSteps implements EffectSink {
     if (step) return step;
     // States that differ only in the bounds of their timers share a run.
     const runKey = `${from?.record} ${causeKey}`;
-    const run = this.#runs.get(runKey)?.run ?? (await this.#run(from?.record, cause));
+    const run = this.#runs.get(runKey)?.run ?? (await this.#runAfter(0, from?.record, cause));
     this.#runs.set(runKey, { record: from?.record, cause, run });
     const fired = cause.type === 'timer' ? cause.index : undefined;
     const bounds = boundsAfter(from?.bounds ?? NO_TIMERS, run.timers, fired);
@@ -161,7 +172,8 @@ export class ActorSteps implements EffectSink {
     const stride = Math.ceil(this.#runs.size / RECHECKS_MAX);
     for (const [at, { record, cause, run }] of [...this.#runs.values()].entries()) {
       if (at % stride > 0) continue;
-      if (JSON.stringify(await this.#run(record, cause)) === JSON.stringify(run)) continue;
+      const again = await this.#runAfter(RECHECK_AFTER_MS, record, cause);
+      if (JSON.stringify(again) === JSON.stringify(run)) continue;
       this.unmodelled.add(
         `${this.path} depends on the time, on randomness or on outside variables, so only one of its behaviours was explored.`,
       );
@@ -180,6 +192,16 @@ export class ActorSteps implements EffectSink {
     state = { number, record, snapshot: snapshot as ExploredActor, timers, bounds };
     this.#states.set(key, state);
     return state;
+  }
+
+  /** The date stands still, because each timestamp would otherwise make a new state. */
+  #runAfter(ms: number, record: string | undefined, cause: Cause): Promise<Run> {
+    return interceptUntil(() =>
+      readers.run(
+        () => this.#nowMs + ms,
+        () => this.#run(record, cause),
+      ),
+    );
   }
 
   async #run(record: string | undefined, cause: Cause): Promise<Run> {

@@ -46,6 +46,7 @@ export class TreeActors {
     readonly template: ChildSpec;
     readonly reach: Reach;
   }[] = [];
+  readonly #nowMs = Date.now();
   readonly #unmodelled: Set<string>;
   /** The paths that a condition has read while no supervised actor had them. */
   readonly #missed = new Set<string>();
@@ -64,7 +65,7 @@ export class TreeActors {
       this.fixed.push(path);
       this.#byPath.set(
         path,
-        new ActorSteps(path, spec, this.#unmodelled, this.#reachOf(path, spec)),
+        new ActorSteps(path, spec, this.#unmodelled, this.#reachOf(path, spec), this.#nowMs),
       );
       return;
     }
@@ -92,7 +93,7 @@ export class TreeActors {
     if (kind)
       this.#byPath.set(
         path,
-        (steps = new ActorSteps(path, kind.template, this.#unmodelled, kind.reach)),
+        (steps = new ActorSteps(path, kind.template, this.#unmodelled, kind.reach, this.#nowMs)),
       );
     return steps;
   }

@@ -3,6 +3,7 @@
  * describe unions or dictionaries, so only the paths that a release has changed count.
  */
 import type { AnyStateMachine } from 'xstate';
+import { temporalTypeOf } from '../../../../machines/kernel/temporal.ts';
 import { contextSchemaOf } from '../../../../supervisor/durable/releases/details.ts';
 import { isEqual } from '../../../../supervisor/durable/releases/equal-data.ts';
 import { neutralContext } from '../../../../supervisor/durable/releases/initial-context.ts';
@@ -19,7 +20,7 @@ const PATHS_MAX = 500;
 function typeOf(value: unknown): string {
   if (value === undefined || value === null || typeof value === 'function') return UNKNOWN;
   if (Array.isArray(value)) return 'list';
-  const type = [Date, Map, Set].find((one) => value instanceof one)?.name;
+  const type = [Date, Map, Set].find((one) => value instanceof one)?.name ?? temporalTypeOf(value);
   return type ?? (typeof value === 'object' && !isPlainObject(value) ? UNKNOWN : typeof value);
 }
 
