@@ -1,6 +1,7 @@
 /** Describes a failure with the path that leads to it, and with the options that replace guesses. */
 import { inspect } from 'node:util';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { temporalTypeOf } from '../../../machines/kernel/temporal.ts';
 import { eventName, stateName } from './model-paths.ts';
 import { pathTo, type Visit } from './search/steps.ts';
 import { actorNameOf } from './search/stimuli.ts';
@@ -11,6 +12,7 @@ export function shown(value: unknown): string {
     const as = (text: string) => ({ [inspect.custom]: () => text });
     if (typeof one !== 'object' || one === null || depth === 0) return one;
     if ('sessionId' in one && 'id' in one) return as(`[actor ${String(one.id)}]`);
+    if (temporalTypeOf(one)) return as(`${temporalTypeOf(one)}.from(${JSON.stringify(one)})`);
     if (Array.isArray(one)) return one.map((item) => short(item, depth - 1));
     if (one instanceof Set) return new Set(short([...one], depth) as []);
     if (one instanceof Map) return new Map(short([...one], depth + 1) as []);

@@ -22,6 +22,7 @@ import type {
   SnapshotFrom,
 } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { temporalTypeOf } from '../../../machines/kernel/temporal.ts';
 import { synchronous } from '../../../supervisor/callbacks.ts';
 import { activeNodesOf } from '../../../supervisor/xstate/internals.ts';
 import { effectName, eventLabel } from '../charts/chart.ts';
@@ -382,6 +383,7 @@ export function fieldsOf(
   if (typeof value !== 'object' || value === null) return [[path, value]];
   if (Array.isArray(value) && !hasItems) return [[path, value.length]];
   if (value instanceof Map || value instanceof Set) return [[path, value.size]];
+  if (hasItems && temporalTypeOf(value)) return [[path, value]];
   if (depth === 0 || 'toJSON' in value) return [[path, 'object']];
   const entries = Object.entries(value);
   const inner = entries.slice(0, NEW.fields);

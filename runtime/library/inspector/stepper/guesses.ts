@@ -1,5 +1,10 @@
 /** The data that the stepper tries when the user has given none, and its notation as JSON. */
 import type { AnyStateMachine } from 'xstate';
+import {
+  TEMPORAL_TYPES,
+  temporalFrom,
+  temporalTypeOf,
+} from '../../../../machines/kernel/temporal.ts';
 import { hasActiveNodes } from '../../../../supervisor/xstate/internals.ts';
 import { isPlain, standIn, standInPath } from '../../testing/behaviour/stand-in.ts';
 import { firstGuesses } from '../../testing/search/search-machine.ts';
@@ -65,14 +70,16 @@ export const toEditable = (value: unknown): unknown =>
     if (typeof leaf === 'function') return `(any ${key})`;
     if (typeof leaf === 'bigint') return `(bigint ${leaf})`;
     if (leaf instanceof Date) return `(date ${leaf.toJSON()})`;
+    if (temporalTypeOf(leaf)) return `(${temporalTypeOf(leaf)} ${String(leaf)})`;
     if (!(leaf instanceof Error)) return leaf;
     return toEditable({ message: leaf.message, ...Object.fromEntries(Object.entries(leaf)) });
   });
 
 export const fromEditable = (value: unknown): unknown =>
   mapLeaves(value, (leaf) => {
-    const [, kind, text = ''] = /^\((any|date|bigint) (.*)\)$/.exec(String(leaf)) ?? [];
+    const [, kind = '', text = ''] = /^\((\S+) (.*)\)$/.exec(String(leaf)) ?? [];
     if (kind === 'any') return standIn(text);
     if (kind === 'bigint') return BigInt(text);
+    if (TEMPORAL_TYPES.includes(kind)) return temporalFrom(kind, text, 'reject');
     return kind === 'date' ? new Date(text) : leaf;
   });
