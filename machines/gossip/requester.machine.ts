@@ -39,6 +39,8 @@ export interface RequesterInput {
   readonly reconciles: boolean;
   /** The session began before a restart. It resumes from a snapshot, or closes if there is none. */
   readonly isContinued: boolean;
+  /** A peer that needs more pages and rounds than this misbehaves. Default: `PAGES_MAX`. */
+  readonly pagesMax?: number;
 }
 
 /** Message counts for a session. */
@@ -134,7 +136,6 @@ export const NO_TALLY: SessionTally = {
 };
 
 const canAskAgain = (attempts: number): boolean => attempts < ATTEMPTS_MAX;
-const hasPagesLeft = (pages: number): boolean => pages < PAGES_MAX;
 
 /** The ids of the next request. */
 const wantedNow = (missing: readonly string[]): readonly string[] =>
@@ -268,7 +269,7 @@ export const requesterMachine = setup({
     canResend: ({ context, event }) =>
       (context.isUnsent || 'mayHaveLost' in event) && canAskAgain(context.attempts),
     isMissingSome: ({ context }) => context.missing.length > 0,
-    isBeyondPages: ({ context }) => !hasPagesLeft(context.pages),
+    isBeyondPages: ({ context }) => context.pages >= (context.pagesMax ?? PAGES_MAX),
     isAtEnd: ({ context }) => context.frame === null && context.page?.end !== false,
     hasSkipped: ({ context }) => context.tally.skipped > 0,
     isOutcome: ({ context }, { outcome }: { outcome: SessionOutcome }) =>

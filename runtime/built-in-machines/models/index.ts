@@ -97,6 +97,7 @@ export const machines: {
     requesterModel(),
     requesterModel({ reconciles: true }),
     requesterModel({ isContinued: true }),
+    requesterModel({ pagesMax: 1 }),
   ),
   responder: withModels(responderMachine, responderModel),
   rollout: withModels(

@@ -140,6 +140,7 @@ modelWalk(requesterMachine, {
     requesterModel(),
     requesterModel({ reconciles: true }),
     requesterModel({ isContinued: true }),
+    requesterModel({ pagesMax: 1 }),
   ],
   bind: requesterWorld,
   // The binding counts for itself, and its settlement is its own.
@@ -148,10 +149,6 @@ modelWalk(requesterMachine, {
     skipped: tally.skipped,
     settled: accepted?.settled,
   }),
-  untaken: {
-    'choosing||2':
-      'after four thousand pages: see `requester` in specs/machines/gossip/requester.spec.ts',
-  },
 });
 
 function responderWorld(gates: Gates) {
