@@ -631,3 +631,7 @@ export function pathMermaid(start: AnyMachineSnapshot, steps: readonly Step[]): 
     '',
   ].join('\n');
 }
+
+/** The `crash` actor fails immediately, so no other event can arrive first. */
+export const isCrashing = (state: AnyMachineSnapshot): boolean =>
+  inputOf(state, 'crash') !== undefined;
