@@ -8,8 +8,10 @@ export type { ModelTestOptions, SystemUnderTest } from './model-options.types.ts
 export type { ModelTest, ModelTests, SnapshotOptions } from './model.types.ts';
 export type { SentMessage } from './model-run.ts';
 export { testMachine, type MachineFailure, type MachineTest } from './test-machine.ts';
-export { edgePaths, exploreMachine, graphOptions, stateName } from './model-paths.ts';
-export type { EdgePath, GraphOptions, Model, ModelOptions, ThrownStep } from './model-paths.ts';
+export { edgePaths, exploreMachine } from './explore-machine.ts';
+export type { EdgePath, Model } from './explore-machine.ts';
+export { graphOptions, stateName } from './model-paths.ts';
+export type { GraphOptions, ModelOptions, ThrownStep } from './model-paths.ts';
 export { createProbe, createPromiseProbe, startTestTree } from './test-tree.ts';
 export type { Probe, PromiseProbe, TestTools, TestTree } from './test-tree.ts';
 export { exploreTree } from './explore/explore-tree.ts';

@@ -1,5 +1,5 @@
 /** Chooses the steps of a new file: first from the search, and then by forcing what it did not reach. */
-import { EndlessStep } from '../model-coverage.ts';
+import { EndlessStep } from '../search/watchdog.ts';
 import { firstOfEach, type Findings } from '../search/search-machine.ts';
 import type { Visit } from '../search/steps.ts';
 import type { Step } from './file.ts';

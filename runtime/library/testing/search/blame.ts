@@ -3,7 +3,7 @@ import type { AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { forceable, type Rerun } from '../behaviour/forcing.ts';
 import { partsOf } from '../in-place.ts';
-import { EndlessStep } from '../model-coverage.ts';
+import { EndlessStep } from './watchdog.ts';
 import { watchReads, type Read } from './reads.ts';
 import { pathTo, type Steps, type Visit } from './steps.ts';
 import type { Guessed, Variants } from './variants.ts';

@@ -258,7 +258,7 @@ class Search {
 
   run(coverage?: ModelCoverage): Findings {
     let round = this.#search(
-      WORK.short,
+      this.#model.guess === false ? WORK.long : WORK.short,
       this.#model.guess === false ? this.#model.statesMax : undefined,
     );
     while (this.#steps.cost < WORK.rounds && this.#improve(round)) round = this.#search(WORK.short);
@@ -468,7 +468,7 @@ class Search {
       return { ...state, context: Object.fromEntries(fields) };
     };
     const queue: { readonly visit: Visit; readonly isNew: boolean }[] = [];
-    const start = steps.cost;
+    let start = steps.cost;
     let characters = 0;
 
     const add = (visit: Visit): void => {
@@ -501,6 +501,8 @@ class Search {
       for (const { visit, isNew } of queue) {
         const state = visit.state as AnyMachineSnapshot;
         const isSmall = model.guess === false && keys.size <= 5_000 && characters <= 20e6;
+        // A plain search that has reached its limit still follows new values.
+        if (isSmall) start = steps.cost - work / 4;
         const spent = statesMax === undefined && !isSmall ? (steps.cost - start) / work : 0;
         const isWorthIt = [
           spent < 1.5 && hasNewGuardedValue(guardedPart(state)),

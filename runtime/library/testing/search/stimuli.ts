@@ -3,7 +3,7 @@ import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate
 import { nodesOf } from '../../../../supervisor/durable/releases/chart.ts';
 import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import { effectName } from '../../charts/chart.ts';
-import { eventsIn, type AnyModel } from '../model-paths.ts';
+import { eventsIn, isCrashing, type AnyModel } from '../model-paths.ts';
 import { accepts } from '../start-with.ts';
 import type { Guesser } from './guesser.ts';
 import type { SourceText } from './source-text.ts';
@@ -57,6 +57,7 @@ export class Stimuli {
     if (state.status !== 'active') return [];
     const descriptors = activeNodesOf(state).flatMap(({ transitions }) => [...transitions.keys()]);
     const own = eventsIn(state, { ...this.#model, input: undefined, samples: [] });
+    if (this.#model.onlySamples && isCrashing(state)) return own.map((event) => ({ event }));
     const invoked = activeNodesOf(state).flatMap(({ invoke }) => invoke.map(({ id }) => id));
     const spawned = Object.keys(state.children)
       .filter((id) => !invoked.includes(id))
