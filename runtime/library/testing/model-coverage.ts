@@ -1,23 +1,10 @@
 /** Counts how often each transition of a machine is taken during exploration or tests. */
-import {
-  createEmptyActor,
-  type AnyMachineSnapshot,
-  type AnyStateMachine,
-  type EventObject,
-  type AnyActorScope,
-  type InspectionEvent,
-} from 'xstate';
+import type { AnyMachineSnapshot, AnyStateMachine, EventObject } from 'xstate';
 import { serialize } from '../../../machines/kernel/serialize.ts';
-import { activeNodesOf, setParent, transitionsIn } from '../../../supervisor/xstate/internals.ts';
+import { activeNodesOf } from '../../../supervisor/xstate/internals.ts';
 import { chartOf, triggerOf, transitionIdOf, type Chart } from '../charts/chart.ts';
 import { coverageOf, writeCoverage, type Coverage } from '../charts/coverage.ts';
-import { protect } from './in-place.ts';
-import { pinnedFrom } from './pinned.ts';
-import { SESSION_ID, observeStep } from './take-step.ts';
 import { deadTransitions, transitionsOf, whyMissed } from './uncovered.ts';
-
-export { EndlessStep } from './search/watchdog.ts';
-export { SESSION_ID, observeStep };
 
 /** The transition counts of one machine. */
 export class ModelCoverage {
@@ -31,20 +18,6 @@ export class ModelCoverage {
   constructor(machine: AnyStateMachine) {
     this.#machine = machine;
     this.chart = chartOf(machine);
-  }
-
-  /** Records a step. */
-  add(from: AnyMachineSnapshot, event: EventObject, actorId?: string): void {
-    this.record(
-      ...takenDuring(from, actorId, (scope) => from.machine.transition(from, event, scope)),
-    );
-  }
-
-  /** Records the eventless transitions that the machine takes when it starts. */
-  addStart(input: unknown, actorId?: string): void {
-    this.record(
-      ...takenDuring(undefined, actorId, (scope) => this.#machine.getInitialSnapshot(scope, input)),
-    );
   }
 
   /** Records the ids of transitions, and the state that they lead to. */
@@ -94,35 +67,6 @@ export class ModelCoverage {
   }
 }
 
-/**
- * The ids of the transitions that a step takes, including eventless ones and those triggered by
- * raised events.
- */
-export function takenBy(
-  from: AnyMachineSnapshot,
-  event: EventObject,
-  actorId?: string,
-): readonly string[] {
-  return takenDuring(from, actorId, (scope) => from.machine.transition(from, event, scope))[0];
-}
-
-function takenDuring(
-  from: AnyMachineSnapshot | undefined,
-  actorId: string | undefined,
-  compute: (scope: AnyActorScope) => AnyMachineSnapshot,
-): [taken: readonly string[], to: AnyMachineSnapshot] {
-  const taken: string[] = [];
-  const scope = inertScope(from, actorId, (seen) => {
-    if (seen.type === '@xstate.microstep') taken.push(...transitionsIn(seen).map(transitionIdOf));
-  });
-  const { restore } = protect(from?.context);
-  try {
-    return [taken, pinnedFrom(from, () => compute(scope))];
-  } finally {
-    restore();
-  }
-}
-
 /** The ids of the transitions that a failed step selected. If a guard threw, it is the first candidate. */
 export function handlerOf(
   from: AnyMachineSnapshot,
@@ -135,51 +79,9 @@ export function handlerOf(
   const first = all.slice(0, 1).map(transitionIdOf);
   if (skipsGuards) return first;
   try {
-    return pinnedFrom(from, () => from.machine.getTransitionData(from, event)).map(transitionIdOf);
+    return from.machine.getTransitionData(from, event).map(transitionIdOf);
   } catch {
     // The caller already has the guard's error.
     return first;
   }
-}
-
-/** Undefined if the machine starts. Older versions of XState throw the error, and newer ones return it. */
-export function startFailure(
-  machine: AnyStateMachine,
-  input?: unknown,
-  actorId?: string,
-): { readonly error: unknown } | undefined {
-  try {
-    const start = machine.getInitialSnapshot(inertScope(undefined, actorId), input);
-    return start.status === 'error' ? start : undefined;
-  } catch (error) {
-    return { error };
-  }
-}
-
-const nothing = (): void => undefined;
-
-/**
- * An actor scope in which a machine can transition without effects. It has a parent, so that
- * `sendParent` works, and a system that knows only the children of `from`.
- */
-export function inertScope(
-  from?: AnyMachineSnapshot,
-  actorId?: string,
-  inspect: (seen: InspectionEvent) => void = nothing,
-): AnyActorScope {
-  const self = createEmptyActor();
-  setParent(self, self);
-  Object.assign(
-    self,
-    { id: actorId ?? 'actor', sessionId: SESSION_ID },
-    from && { getSnapshot: () => from },
-  );
-  const spawned = self.system.get;
-  const children = Object.values<{ systemId?: string } | undefined>(from?.children ?? {});
-  const get = (id: string): unknown => spawned(id) ?? children.find((one) => one?.systemId === id);
-  observeStep(self, inspect);
-  Object.assign(self.system, { get });
-  const { id, sessionId, system } = self;
-  const effects = { defer: nothing, emit: nothing, stopChild: nothing, actionExecutor: nothing };
-  return { self, id, sessionId, system, logger: nothing, ...effects };
 }

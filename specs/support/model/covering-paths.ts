@@ -1,12 +1,8 @@
 /** The shortest paths of a graph that together take every transition of its chart. */
 import type { AnyMachineSnapshot, AnyStateMachine, EventObject } from 'xstate';
 import { chartTransitions } from './recording-transitions.ts';
-import {
-  exploreModel,
-  type EdgePath,
-  type ModelOptions,
-} from '../../../runtime/library/testing/model-paths.ts';
-import { takenBy } from '../../../runtime/library/testing/model-coverage.ts';
+import { graphOf, type EdgePath } from '../../../runtime/library/testing/explore-machine.ts';
+import type { ModelOptions } from '../../../runtime/library/testing/model-paths.ts';
 
 export interface Chosen<TMachine extends AnyStateMachine> {
   readonly path: EdgePath<TMachine>;
@@ -25,13 +21,13 @@ export function coveringPaths<TMachine extends AnyStateMachine>(
   missing = new Set(chartTransitions(machine)),
 ): readonly Chosen<TMachine>[] {
   const chosen: Chosen<TMachine>[] = [];
-  const all = exploreModel(machine, model).edges;
-  for (const path of all.toSorted((a, b) => a.prefix.length - b.prefix.length)) {
+  const { edges, visits } = graphOf(machine, model);
+  for (const [index, path] of edges.entries()) {
     const froms = [path.initial, ...path.via] as unknown as readonly AnyMachineSnapshot[];
     const events = [...path.prefix, path.event];
     const [last] = froms.slice(-1);
     if (!last || last.value === 'crashing') continue;
-    const names = takenBy(last, path.event);
+    const names = visits[index + 1].taken;
     if (!names.some((name) => missing.has(name))) continue;
     if (!events.every((event, at) => isReal(froms.slice(0, at + 1), event))) continue;
     for (const name of names) missing.delete(name);

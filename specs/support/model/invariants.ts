@@ -7,15 +7,15 @@
  * that an event must be remembered therefore has to look at the step of that event.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { AnyMachineSnapshot, AnyStateMachine, EventObject } from 'xstate';
+import type { AnyMachineSnapshot, AnyStateMachine } from 'xstate';
+import { graphOf, type Model } from '../../../runtime/library/testing/explore-machine.ts';
 import {
   eventsIn,
-  exploreModel,
   isIgnored,
   stateName,
-  type Model,
   type ModelOptions,
 } from '../../../runtime/library/testing/model-paths.ts';
+import { takeStep } from '../../../runtime/library/testing/take-step.ts';
 
 /** An action as XState hands it over for execution. Effects and timers are actions, too. */
 interface Action {
@@ -126,29 +126,21 @@ export interface Graph<TMachine extends AnyStateMachine> extends Model<TMachine>
   readonly steps: readonly Step[];
 }
 
-/** Explores the machine and records its actions on the way, so that no transition is taken twice. */
+/** Explores the machine, and takes each step again for its actions. */
 export function exploreSteps<TMachine extends AnyStateMachine>(
   machine: TMachine,
   options: ModelOptions<TMachine>,
 ): Graph<TMachine> {
+  const { visits, ...model } = graphOf(machine, { statesMax: 5_000, ...options });
   const steps: Step[] = [];
   const arrivals = new Map<unknown, Step>();
-  const record = (from, event: EventObject, scope, take) => {
-    const actions: Action[] = [];
-    const to = take({ ...scope, actionExecutor: (action: Action) => actions.push(action) });
-    const step = new Step(from, event, to, actions, arrivals.get(from));
-    steps.push(step);
-    if (to !== from) arrivals.set(to, step);
-    return to;
-  };
-  const recorder = {
-    id: machine.id,
-    getInitialSnapshot: (scope, input) =>
-      record(undefined, { type: 'init' }, scope, (own) => machine.getInitialSnapshot(own, input)),
-    transition: (from, event, scope) =>
-      record(from, event, scope, (own) => machine.transition(from, event, own)),
-  };
-  const model = exploreModel(recorder as TMachine, { statesMax: 5_000, ...options });
+  for (const { before, event, moment, state } of visits) {
+    const from = before?.state;
+    const taken = takeStep(machine, from, event, { moment, id: options.id });
+    const cause = from ? event : { type: 'init' };
+    steps.push(new Step(from, cause, taken.state, taken.effects, arrivals.get(from)));
+    if (state !== from) arrivals.set(state, steps.at(-1));
+  }
   for (const state of model.states as AnyMachineSnapshot[])
     for (const event of eventsIn(state, options))
       if (options.samples.includes(event) && isIgnored(state, event))

@@ -5,7 +5,7 @@ import { typesOf } from '../supervised.ts';
 import { chartTransitions } from './recording-transitions.ts';
 import type { Gates } from './gates.ts';
 import { Lane } from './lane.ts';
-import { exploreMachine } from '../../../runtime/library/testing/model-paths.ts';
+import { exploreMachine } from '../../../runtime/library/testing/explore-machine.ts';
 
 const door = setup({
   types: typesOf<{ context: object; events: { type: 'open' } }>(),

@@ -8,7 +8,8 @@ import {
   type InspectionEvent,
 } from 'xstate';
 import { stateText } from '../../../supervisor/describe.ts';
-import { inputOf, type EdgePath } from '../../../runtime/library/testing/model-paths.ts';
+import type { EdgePath } from '../../../runtime/library/testing/explore-machine.ts';
+import { inputOf } from '../../../runtime/library/testing/model-paths.ts';
 import { VirtualClock, settle } from '../virtual-clock.ts';
 import { transitionIdOf } from '../../../runtime/library/charts/chart.ts';
 import { Gates } from './gates.ts';

@@ -11,11 +11,8 @@ import {
 } from './machine-proofs.ts';
 import { brokenInvariants, exploreSteps, iff, stalls, when } from './invariants.ts';
 import { machineSuite } from '../machine.suite.ts';
-import {
-  edgePaths,
-  exploreMachine,
-  stateName,
-} from '../../../runtime/library/testing/model-paths.ts';
+import { stateName } from '../../../runtime/library/testing/model-paths.ts';
+import { edgePaths, exploreMachine } from '../../../runtime/library/testing/explore-machine.ts';
 
 interface DoorContext {
   readonly opened: number;

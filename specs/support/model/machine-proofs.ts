@@ -16,9 +16,9 @@ import {
   lifecycleEvents,
   stateKey,
   stateName,
-  type Model,
   type ModelOptions,
 } from '../../../runtime/library/testing/model-paths.ts';
+import type { Model } from '../../../runtime/library/testing/explore-machine.ts';
 import type { Graph } from './invariants.ts';
 
 /** Excuses, by state name as in `a.b`: each says why. */

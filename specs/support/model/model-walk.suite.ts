@@ -6,12 +6,10 @@
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import type { AnyMachineSnapshot, AnyStateMachine, ContextFrom } from 'xstate';
+import { graphOf, type EdgePath } from '../../../runtime/library/testing/explore-machine.ts';
 import { ModelCoverage } from '../../../runtime/library/testing/model-coverage.ts';
-import {
-  exploreModel,
-  type EdgePath,
-  type ModelOptions,
-} from '../../../runtime/library/testing/model-paths.ts';
+import type { ModelOptions } from '../../../runtime/library/testing/model-paths.ts';
+import { takeStep } from '../../../runtime/library/testing/take-step.ts';
 import { chartTransitions } from './recording-transitions.ts';
 import { Lane, type WalkOptions } from './lane.ts';
 
@@ -46,7 +44,7 @@ async function walkAll<TMachine extends AnyStateMachine>(
   const queue: (readonly [EdgePath<TMachine>, unknown])[] = [];
   let [transitions, left] = [0, 0];
   for (const model of models) {
-    const all = exploreModel(machine, { statesMax: 5_000, ...model }).edges.filter(isLived);
+    const all = graphOf(machine, { statesMax: 5_000, ...model }).edges.filter(isLived);
     const paths = all.filter((path) => !isWatchFailure(path));
     transitions += paths.length;
     left += all.length - paths.length;
@@ -74,9 +72,10 @@ async function leaveCoverage<TMachine extends AnyStateMachine>(
   folder: string,
 ): Promise<void> {
   const coverage = new ModelCoverage(machine);
+  const moment = { nowMs: 0, seed: 0 };
   for (const [{ initial, prefix, via, event }] of walks)
     for (const [index, one] of [...prefix, event].entries())
-      coverage.add(via[index - 1] ?? initial, one);
+      coverage.record(takeStep(machine, via[index - 1] ?? initial, one, { moment }).taken);
   await coverage.write(join(folder, `${machine.id}.json`));
 }
 

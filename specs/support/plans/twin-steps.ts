@@ -8,11 +8,8 @@ import {
   type EventObject,
 } from 'xstate';
 import { planned } from '../../../supervisor/plans/planned-machine.ts';
-import {
-  eventsIn,
-  type Model,
-  type ModelOptions,
-} from '../../../runtime/library/testing/model-paths.ts';
+import { eventsIn, type ModelOptions } from '../../../runtime/library/testing/model-paths.ts';
+import type { Model } from '../../../runtime/library/testing/explore-machine.ts';
 
 type Take = (snapshot: AnyMachineSnapshot, event: EventObject, scope: never) => AnyMachineSnapshot;
 

@@ -49,13 +49,18 @@ export async function testOne(invocation: Invocation, name: string) {
   checkModel('modelTests', shared, [machine]);
 
   using _console = limitConsole(invocation);
-  const guessing = [models ?? {}].flat().map((model) => ({ ...model, guess: true }));
   const behaviourFile = text(invocation.options['snapshot']);
-  const searches = new Map<AnyModel, Findings>();
-  const { tested, lateFailures } =
-    behaviourFile === undefined
-      ? testModels(machine, invocation.options['guess'] === true ? guessing : models, 'failures')
-      : testModels(machine, models ?? {}, 'certain', searches);
+  const { tested, searches, lateFailures } = testModels(
+    machine,
+    behaviourFile === undefined && invocation.options['guess'] !== true
+      ? models
+      : // A behaviour file needs the same search as in `modelTests`.
+        [models ?? {}].flat().map((model: AnyModel) => ({
+          ...model,
+          guess: invocation.options['guess'] === true || model.guess !== false,
+          onlySamples: false,
+        })),
+  );
 
   const file = coverageFile(invocation, name, tested.machine);
   if (file?.endsWith('.info')) await writeText(file, await tracefileOf(name, machine, tested));

@@ -7,8 +7,6 @@ import { SKIPPED } from './forcing.ts';
 import { isPlain, standIn } from './stand-in.ts';
 import { actorName, isActor, type Values } from './values.ts';
 
-export type Action = Effect;
-
 /** A part of the context as text. */
 export interface Field {
   readonly text: string;

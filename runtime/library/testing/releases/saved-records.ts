@@ -33,8 +33,8 @@ import { chartOf, type Chart } from '../../charts/chart.ts';
 import { chartError } from '../../charts/errors.ts';
 import { detailsOf } from '../../../../supervisor/durable/releases/details.ts';
 import { checkModel, withChildMachines } from '../check-names.ts';
-import { exploreModel, stateKey, type ModelOptions } from '../model-paths.ts';
-import { bareEvents } from '../test-machine.ts';
+import { stateKey, type ModelOptions } from '../model-paths.ts';
+import { searchMachine } from '../search/search-machine.ts';
 import { finishingStates, leafNodesOf } from './finishing.ts';
 import { childHandlersOf, type ChildHandlers } from './in-flight.ts';
 import { traitsOf, type Traits } from './misreadings.ts';
@@ -117,22 +117,20 @@ function validatedIn(logic: unknown, { context = {}, children = {} }: SavedMachi
   return isValid ? [logic.id, ...below] : below;
 }
 
-function explore(machine: AnyStateMachine, model: ReleaseModel): Found[] {
-  const samples = model.samples ?? bareEvents(chartOf(machine));
-  // A step that throws is not committed, so it leaves no record.
-  const { states, edges } = exploreModel(machine, {
-    ...model,
-    input: model.input,
-    samples,
-    onThrow: () => {},
-  });
-  const all = [...states, ...edges.map(({ to }) => to)] as AnyMachineSnapshot[];
-  if (all[0]?.status === 'error') throw all[0].error;
+function explore(
+  machine: AnyStateMachine,
+  model: ReleaseModel,
+  onlySamples = model.samples !== undefined,
+): Found[] {
+  const { visits, passed } = searchMachine(machine, { ...model, guess: false, onlySamples });
+  if (visits[0]?.fault) throw visits[0].fault.error;
+
   const found = new Map<string, Found | undefined>();
-  for (const snapshot of all.filter(({ status }) => status === 'active')) {
-    const history = Object.values<StateNode[]>(snapshot.historyValue).flat();
-    const key = stateKey(snapshot, model) + history.map(({ id }) => id).join();
-    if (!found.has(key)) found.set(key, persisted(machine, snapshot));
+  // A step that throws is not committed, so it leaves no record.
+  for (const { state } of passed) {
+    if (state?.status !== 'active') continue;
+    const key = stateKey(state, model);
+    if (!found.has(key)) found.set(key, persisted(machine, state));
   }
   return [...found.values()].filter((one) => one !== undefined);
 }
@@ -193,12 +191,7 @@ function exploreChild(
   input: unknown,
 ): Found[] {
   try {
-    return explore(machine, {
-      input,
-      outputs,
-      errors,
-      samples: [...samples, ...bareEvents(chartOf(machine))],
-    });
+    return explore(machine, { input, outputs, errors, samples }, false);
   } catch {
     // The child needs an input that is not known here. Its states are still listed.
     return [];

@@ -6,9 +6,10 @@ import type { AnyEventObject, AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { protect } from '../in-place.ts';
 import { awaitInvariants } from '../invariants.ts';
-import { keyOf, type AnyModel, type Audit } from '../model-paths.ts';
+import { keyOf, type AnyModel } from '../model-paths.ts';
 import { warn } from '../printable.ts';
-import { INIT, type Visit } from '../search/steps.ts';
+import type { Visit } from '../search/steps.ts';
+import { INIT } from '../take-step.ts';
 import { RealRun, isTimeout, type Goal, type PlannedStep, type Timer } from './real-run.ts';
 
 type Path = readonly PlannedStep[];
@@ -21,11 +22,6 @@ export type Verdict =
 
 /** Step `later` happens at least `ms` after step `earlier`. A negative value limits how late `earlier` is. */
 type Constraint = readonly [earlier: number, later: number, ms: number];
-
-/** The paths of one failure that an exploration of the whole graph replays. */
-const PATHS_MAX = 100;
-/** The steps that it replays to find the paths that can happen. Beyond that, it assumes that a path can. */
-const DETOUR_STEPS_MAX = 10_000;
 
 /** The path of events that have no guesses and no pinned time. */
 export const pathOf = (input: unknown, events: readonly AnyEventObject[]): Path =>
@@ -53,7 +49,6 @@ export class Replay {
   readonly #model: AnyModel;
   readonly #doubted = new Set<string>();
   readonly #onRun: ((steps: number) => void) | undefined;
-  #steps = 0;
 
   /** `onRun` gets the length of each run. */
   constructor(machine: AnyStateMachine, model: AnyModel, onRun?: (steps: number) => void) {
@@ -101,29 +96,6 @@ export class Replay {
     return verdict.type === 'real';
   }
 
-  /** Makes an exploration of the whole graph report only real failures. */
-  audit(): Audit {
-    const { input, startWith } = this.#model;
-    const failures = new Map<string, { paths: number; isReal: boolean }>();
-    const isReal: Audit['isReal'] = (events, error, isDetour) => {
-      const key = `${isDetour} ${events.at(-1)?.type} ${textOf(error)}`;
-      const seen = failures.get(key) ?? { paths: 0, isReal: false };
-      failures.set(key, seen);
-      // A counter repeats a failure on thousands of ever longer paths, so the later ones are only sampled.
-      if (++seen.paths > PATHS_MAX && (seen.isReal || !Number.isInteger(Math.log2(seen.paths))))
-        return seen.isReal;
-
-      const isConfirmed = this.confirms(this.fails(pathOf(input, events), error), error);
-      seen.isReal ||= isConfirmed;
-      return isConfirmed;
-    };
-    let limit: number | undefined;
-    const isPossible: Audit['isPossible'] = (events, from) =>
-      this.#steps > (limit ??= this.#steps + DETOUR_STEPS_MAX) ||
-      this.takes(pathOf(input, events), from.value).type !== 'impossible';
-    return { startWith, isReal, isPossible };
-  }
-
   #judge(path: Path, goal: Goal): Verdict {
     let doubt: string | undefined;
     for (const waits of this.#schedules(path)) {
@@ -131,7 +103,6 @@ export class Replay {
       const run = new RealRun(this.#machine, this.#model, path, goal);
       path.every((step, at) => take(run, step, at, waits[at] ?? 0));
       const { wanted, last } = run;
-      this.#steps += last?.depth ?? 0;
       this.#onRun?.(last?.depth ?? 0);
       if (wanted) wanted.state = restore(wanted.state);
       else restore();

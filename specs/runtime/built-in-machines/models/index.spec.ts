@@ -1,8 +1,8 @@
-import { getShortestPaths } from '@xstate/graph';
 import { describe, expect, it } from 'vitest';
 import { MACHINES } from '../../../../runtime/built-in-machines/catalog.ts';
-import { graphOptions, machines } from '../../../../runtime/built-in-machines/models/index.ts';
-import { exploreMachine } from '../../../../runtime/library/testing/index.ts';
+import { machines } from '../../../../runtime/built-in-machines/models/index.ts';
+import { testMachine } from '../../../../runtime/library/testing/index.ts';
+import { graphDifferences } from '../../../simulation/xstate/tools/graph-oracle.ts';
 
 describe('mycelium-mesh/machines', () => {
   it('exports every machine of the catalog', async () => {
@@ -11,9 +11,17 @@ describe('mycelium-mesh/machines', () => {
       expect(machines[name].machine).toBe(await load());
   });
 
-  it.each(Object.keys(machines))('lets @xstate/graph reach every state of %s', (name) => {
-    const { machine, model } = machines[name];
-    const paths = getShortestPaths(machine, graphOptions(model));
-    expect(paths).toHaveLength(exploreMachine(machine, model).states.length);
+  it.each(Object.keys(machines))('takes every transition of %s with its models', (name) => {
+    const { machine, models } = machines[name];
+    expect(testMachine(machine, models)).toMatchObject({
+      uncovered: [],
+      failures: [],
+      isComplete: true,
+    });
+  });
+
+  it.each(Object.keys(machines))('finds the same graph of %s as @xstate/graph does', (name) => {
+    const { machine, models } = machines[name];
+    for (const model of models) expect(graphDifferences(machine, model)).toEqual([]);
   });
 });

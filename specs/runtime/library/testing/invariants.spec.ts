@@ -44,8 +44,8 @@ describe.each([
   });
 
   it.each([true, false])('fails the same steps of the command, with guess: %s', async (guess) => {
-    const expected = testModels(machine, { ...plain, guess }, 'failures').tested.failures;
-    const failures = await testModels(machine, { ...late, guess }, 'failures').lateFailures();
+    const expected = testModels(machine, { ...plain, guess }).tested.failures;
+    const failures = await testModels(machine, { ...late, guess }).lateFailures();
     const withoutDiagram = ({ mermaid: _mermaid, ...rest }) => rest;
     expect(expected).toHaveLength(count);
     expect(failures.map(withoutDiagram)).toEqual(expected.map(withoutDiagram));
@@ -66,9 +66,7 @@ describe('an asynchronous invariant that is false at the start', () => {
   });
 
   it.each([true, false])('fails the command, with guess: %s', async (guess) => {
-    await expect(
-      testModels(machine, { always, guess }, 'failures').lateFailures(),
-    ).rejects.toMatchObject({
+    await expect(testModels(machine, { always, guess }).lateFailures()).rejects.toMatchObject({
       code: 'MESH_ERR_CHART_MODEL',
       message: expect.stringContaining('"holds" is false'),
     });

@@ -130,11 +130,7 @@ describe('a failure', () => {
     expect(() => modelTests(machine, { always: notBad, sut: idleSystem })).toThrow(/go[^]*push/);
     const { failures } = testMachine(machine, { always: notBad, events, guess: false });
     expect(failures.map(({ mermaid }) => mermaid)).toEqual(realPath);
-    const { lateFailures } = testModels(
-      machine,
-      { always: late, events, guess: false },
-      'failures',
-    );
+    const { lateFailures } = testModels(machine, { always: late, events, guess: false });
     expect((await lateFailures()).map(({ mermaid }) => mermaid)).toEqual(realPath);
     expect(warnings).toEqual([]);
   });

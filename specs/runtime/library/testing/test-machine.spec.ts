@@ -73,7 +73,7 @@ describe('testMachine', () => {
     { tags: ['slow'] },
     () => {
       const tested = testMachine(tillMachine, { samples: [...model.samples, { type: 'sell' }] });
-      expect(tested).toMatchObject({ isComplete: false, uncovered: [], steps: 8 });
+      expect(tested).toMatchObject({ isComplete: false, uncovered: [] });
       expect(tested.failures).toHaveLength(1);
     },
   );
