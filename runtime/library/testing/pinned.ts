@@ -99,20 +99,6 @@ export function pinned<Result>(moment: Moment | undefined, step: () => Result): 
   }
 }
 
-const moments = new WeakMap<object, Moment>();
-
-/**
- * Pins a step from a snapshot that an earlier call returned, or a start at the present time. The
- * seed is the length of the path, so ids differ along a path. Other snapshots are not pinned.
- */
-export function pinnedFrom<Result>(from: object | undefined, step: () => Result): Result {
-  const moment = from ? moments.get(from) : { nowMs: Date.now(), seed: 0 };
-  const to = pinned(moment, step);
-  if (moment && to !== from && typeof to === 'object' && to !== null)
-    moments.set(to, { nowMs: moment.nowMs, seed: moment.seed + 1 });
-  return to;
-}
-
 /**
  * Makes `pinned` also apply to the random functions of `node:crypto`. Updating the bindings of a
  * module is too slow to do for each step.
