@@ -109,7 +109,7 @@ function isDeeplyFrozen(data: unknown, depth: number): boolean {
 const itemsOf = (collection: Map<unknown, unknown> | Set<unknown>): unknown[] =>
   collection instanceof Map ? [...collection.keys(), ...collection.values()] : [...collection];
 
-function isSame(container: Container, contents: Container): boolean {
+export function isSame(container: Container, contents: Container): boolean {
   if (Array.isArray(container)) return hasSameItems(container, contents as unknown[]);
   if (container instanceof Date)
     return Object.is(container.getTime(), (contents as Date).getTime());

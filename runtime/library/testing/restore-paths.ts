@@ -47,7 +47,8 @@ export function durableCases(machine: AnyStateMachine, options: RestoreOptions) 
     const waitMs = visit.moment.nowMs - (before?.visit ?? visit).moment.nowMs;
     try {
       const moves = before ? run.take(visit, waitMs) : run.follow([]);
-      return moves && { visit, before, run, moves };
+      const isEndless = run.real.isOver && run.real.last?.state?.status === 'active';
+      return moves && !isEndless ? { visit, before, run, moves } : undefined;
     } catch {
       // Other timers have led to an exception, which is for the search to report.
       return undefined;

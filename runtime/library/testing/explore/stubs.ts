@@ -43,10 +43,13 @@ const mapValues = <From, To>(
 export function withStubs(machine: AnyStateMachine, sink: EffectSink): AnyStateMachine {
   const actorFor = (logic: AnyActorLogic, name: string): AnyActorLogic => {
     if (isMachine(logic) && !sink.replacesAll) return withStubs(logic, sink);
-    if (isPromiseLogic(logic) || sink.replacesAll)
-      return fromPromise(({ input, self, signal }) =>
-        sink.call(addressOf(self), name, input, signal),
-      );
+    const stub = fromPromise(({ input, self, signal }) =>
+      sink.call(addressOf(self), name, input, signal),
+    );
+    // A record holds the input of a promise, but not that of a machine.
+    if (isMachine(logic))
+      return { ...stub, getInitialSnapshot: (scope) => stub.getInitialSnapshot(scope, undefined) };
+    if (isPromiseLogic(logic) || sink.replacesAll) return stub;
     sink.unmodelled.add(
       `The actor ${name} of ${machine.id} is neither a machine nor a promise, so it is not run.`,
     );

@@ -104,6 +104,22 @@ describe('checkTimers', () => {
     expect(await failuresOf(tests)).toEqual([]);
   });
 
+  it.each([undefined, 5])(
+    'follows a message to the model itself, with the delay %s',
+    async (delay) => {
+      const entry = sendTo(({ self }) => self, { type: 'on' }, { delay });
+      const machine = createMachine({
+        initial: 'a',
+        states: {
+          a: { on: { go: 'b' } },
+          b: { entry, on: { on: 'c' }, after: { 9: 'a' } },
+          c: { after: { 20: 'a' } },
+        },
+      });
+      expect(await failuresOf(timedTests(machine, machine, [{ type: 'go' }]))).toEqual([]);
+    },
+  );
+
   it('gives up on a timer that is a million ticks away', () => {
     const tick = { after: { 1: { target: 'a', reenter: true } } };
     const machine = createMachine({
