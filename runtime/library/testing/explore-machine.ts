@@ -90,11 +90,7 @@ export function graphOf<TMachine extends AnyStateMachine>(
 
   const handled = rest.filter(isHandled);
   const listed = isComplete ? handled : withoutRepeats(handled, model);
-  for (const visit of listed.filter(({ fault }) => fault)) {
-    const [mermaid, error] = [pathMermaid(initial, stepsTo(visit)), visit.fault?.error];
-    if (!model.onThrow) throw withPath(error, mermaid);
-    model.onThrow({ from: stepOf(visit).from, event: visit.event, error, mermaid });
-  }
+  for (const visit of listed) if (visit.fault) reportFailure(visit, initial, model);
 
   const visits = listed.filter(({ fault }) => !fault);
   const names = new Map<string, number>();
@@ -112,12 +108,19 @@ export function graphOf<TMachine extends AnyStateMachine>(
   return { states, edges, isComplete, visits: [start, ...visits] } as never;
 }
 
+/** Throws the error of a step with its path, unless the model has `onThrow`. */
+export function reportFailure(visit: Visit, initial: AnyMachineSnapshot, model: AnyModel): void {
+  const [mermaid, error] = [pathMermaid(initial, stepsTo(visit.real ?? visit)), visit.fault?.error];
+  if (!model.onThrow) throw withPath(error, mermaid);
+  model.onThrow({ from: stepOf(visit).from, event: visit.event, error, mermaid });
+}
+
 /** An invoked actor's error is never ignored, because it crashes the machine if no transition handles it. */
 const isHandled = ({ taken, state, fault }: Visit): boolean =>
   fault ? fault.kind !== 'stuck' : taken.length > 0 || state?.status === 'error';
 
 /** A step that throws stays where it was. */
-function stepOf({ before, event, state }: Visit): Step {
+export function stepOf({ before, event, state }: Visit): Step {
   const from = before?.state as AnyMachineSnapshot;
   return { from, event, to: state ?? from };
 }
@@ -125,7 +128,10 @@ function stepOf({ before, event, state }: Visit): Step {
 export const stepsTo = (visit: Visit): Step[] => pathTo(visit).slice(1).map(stepOf);
 
 /** A step is a repeat if the same sample takes the same transitions in the same state nodes. */
-function withoutRepeats(visits: readonly Visit[], { samples = [] }: AnyModel): Visit[] {
+export function withoutRepeats<One extends Visit>(
+  visits: readonly One[],
+  { samples = [] }: AnyModel,
+): One[] {
   const counts = new Map<string, number>();
   return visits.filter((visit) => {
     const { from, event, to } = stepOf(visit);
