@@ -3,14 +3,14 @@ import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { synchronous } from '../../../../supervisor/callbacks.ts';
 import { triggerOf } from '../../charts/chart.ts';
+import { reportFailure, stepOf, withoutRepeats } from '../explore-machine.ts';
 import { ModelCoverage } from '../model-coverage.ts';
-import { isIgnored, keyOf, pathMermaid, stateName, stepName, withPath } from '../model-paths.ts';
+import { isIgnored, keyOf, stepName } from '../model-paths.ts';
 import type { ModelTestOptions } from '../model-options.types.ts';
 import type { ModelTest, ModelTests } from '../model.types.ts';
 import { warn } from '../printable.ts';
 import { unhandledRejections } from '../rejections.ts';
 import { firstOfEach, searchMachine } from '../search/search-machine.ts';
-import { pathTo, type Visit } from '../search/steps.ts';
 import { accepts, awaitedAfter, withStartEvents } from '../start-with.ts';
 import { transitionsOf } from '../uncovered.ts';
 import { Paths, plausibleFirst, takenOn } from './choose-paths.ts';
@@ -19,14 +19,6 @@ import type { Route, Stop, SystemModel } from './routes.ts';
 import { runRoute } from './run-route.ts';
 
 type Options = ModelTestOptions<AnyStateMachine> & Required<Pick<ModelTestOptions<never>, 'sut'>>;
-
-/** How often a step of an incomplete graph is tested. The second `inc` distinguishes `+= 1` from `= 1`. */
-const REPEATS_MAX = 2;
-
-const stepOf = ({ before, event, state }: Visit) => {
-  const from = before?.state as AnyMachineSnapshot;
-  return { from, event, to: state ?? from };
-};
 
 export function systemTests(machine: AnyStateMachine, options: Options): ModelTests {
   const { events, input, internal = [], journeys = {}, guess = !events } = options;
@@ -66,7 +58,8 @@ export function systemTests(machine: AnyStateMachine, options: Options): ModelTe
   const paths = new Paths(model, start, steps, routes);
   // A model may end in a state that waits for ever, so only a test of the machine itself calls that stuck.
   for (const failure of failures)
-    if (failure.fault?.kind !== 'stuck' && paths.allows(failure)) report(failure, model);
+    if (failure.fault?.kind !== 'stuck' && paths.allows(failure))
+      reportFailure(failure, start.state, model);
 
   const named = Object.entries(journeys).map(
     ([name, list]) => [name, routes.named(name, list)] as const,
@@ -76,10 +69,8 @@ export function systemTests(machine: AnyStateMachine, options: Options): ModelTe
   const short: (readonly [string, Route])[] = [];
   const missed: (readonly [string, Stop])[] = [];
   const isNew = (edge: Stop): boolean => edge.taken.some((id) => !taken.has(id));
-  const kindOf = (edge: Stop) =>
-    `${stateName(edge.state)} ${edge.taken.join()} ${keyOf(edge.event)}`;
 
-  for (const edge of isComplete ? paths.edges : firstOfEach(paths.edges, REPEATS_MAX, kindOf)) {
+  for (const edge of isComplete ? paths.edges : withoutRepeats(paths.edges, model)) {
     const isInternal = internalRank(model, stepOf(edge).from, edge.event) >= 0;
     if (!isNew(edge) && (isInternal || casePer !== 'path')) continue;
     const route = paths.routeTo(edge);
@@ -129,14 +120,6 @@ function checkInternal(machine: AnyStateMachine, name: string): string {
     all.find((one) => triggerOf(one) === name) ?? all.find(({ event }) => accepts(event, name));
   if (found) return found.kind;
   throw refusal(machine, `\`internal\` lists ${name}, for which the machine has no transition.`);
-}
-
-function report(failure: Visit, { onThrow }: SystemModel): void {
-  const [start, ...path] = pathTo(failure.real ?? failure);
-  const mermaid = pathMermaid(start?.state as AnyMachineSnapshot, path.map(stepOf));
-  const error = failure.fault?.error;
-  if (!onThrow) throw withPath(error, mermaid);
-  onThrow({ from: stepOf(failure).from, event: failure.event, error, mermaid });
 }
 
 /** Ignored events are sent when a state is first reached, and at the end of each short case. */

@@ -79,6 +79,20 @@ const shop = createMachine(
 );
 const events = typed('leave', 'pay', 'help', 'back');
 
+describe("casePer: 'path'", () => {
+  it('does not multiply the regions of a graph that is too large', { tags: ['slow'] }, () => {
+    const machine = createMachine({
+      type: 'parallel',
+      context: { text: '' },
+      on: { write: { actions: assign({ text: ({ context }) => context.text + 'x'.repeat(1e5) }) } },
+      states: { a: ring('a', 3), b: ring('b', 3), c: ring('c', 3) },
+    });
+    const tests = modelTests(machine, { events: typed('a', 'b', 'c', 'write'), sut: idle });
+    expect([tests.isComplete, tests.uncovered]).toEqual([false, []]);
+    expect(tests.cases.length).toBeLessThan(130);
+  });
+});
+
 describe("casePer: 'transition'", () => {
   it('starts one system for each transition of parallel regions', async () => {
     const { runs, uncovered } = await record(dials, {
