@@ -57,7 +57,10 @@ describe('a child in a thread', () => {
   });
 
   it('keeps Temporal values in its input, events, snapshots and output', async () => {
-    const keeper = { module: new URL('keeper.machine.ts', module), export: 'default' };
+    const keeper = {
+      module: new URL('../../support/threads/keeper.machine.ts', import.meta.url),
+      export: 'default',
+    };
     await using world = await World.of([
       placed({ restart: 'temporary', input: TEMPORALS }, keeper),
     ]);
