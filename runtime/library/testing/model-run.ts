@@ -1,9 +1,9 @@
 /** Turns a run of a machine into the moves that make a system under test do the same. */
-import type { AnyMachineSnapshot, AnyStateMachine, EventObject } from 'xstate';
+import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine, EventObject } from 'xstate';
 import type { Step } from './model-paths.ts';
 import { RealRun, isTimeout, type PlannedStep, type SentMessage } from './replay/real-run.ts';
-import { pathOf } from './replay/replay.ts';
 import type { Visit } from './search/steps.ts';
+import { INIT } from './take-step.ts';
 
 export type { SentMessage };
 
@@ -19,7 +19,7 @@ export interface Move {
   readonly notYet?: string;
 }
 
-export interface RunOptions {
+interface RunOptions {
   readonly id?: string | undefined;
   readonly input?: unknown;
   /** Whether timers fire by the clock, rather than whenever the path says so. */
@@ -29,6 +29,12 @@ export interface RunOptions {
 
 /** The most timers that may fire while a path waits for one timer. */
 const FIRINGS_MAX = 1_000;
+
+const planned = (event: AnyEventObject, seed: number): PlannedStep => ({
+  event,
+  stimulus: { event },
+  moment: { nowMs: Date.now(), seed },
+});
 
 /** One run of a machine. */
 export class ModelRun {
@@ -43,7 +49,7 @@ export class ModelRun {
   constructor(machine: AnyStateMachine, options: RunOptions, from?: PlannedStep | ModelRun) {
     const { id = 'actor', input, checkTimers = false, checkSent } = options;
     const before = from instanceof ModelRun ? from : undefined;
-    const path = from instanceof ModelRun ? [] : from ? [from] : pathOf(input, []);
+    const path = from instanceof ModelRun ? [] : [from ?? planned({ type: INIT, input }, 0)];
     const obeysPath = !checkTimers;
     this.real = new RealRun(machine, { id }, path, { checkSent, obeysPath, from: before?.real });
     this.#checksTimers = checkTimers;
@@ -54,8 +60,8 @@ export class ModelRun {
   /** The moves of a path, or undefined if earlier timers make the path impossible. Throws if a step throws. */
   follow(events: readonly EventObject[]): Move[] | undefined {
     const moves = [this.#move()];
-    for (const step of pathOf(undefined, events).slice(1)) {
-      const more = this.take(step);
+    for (const [at, event] of events.entries()) {
+      const more = this.take(planned(event, at + 1));
       if (more === undefined) return undefined;
       moves.push(...more);
     }

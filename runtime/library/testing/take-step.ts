@@ -288,7 +288,7 @@ function reportReads(child: AnyActor, creator: TakenStep): void {
 }
 
 /** Reports what `self` does in its next step, and throws `EndlessStep` in one that does not end. */
-export function observeStep(self: AnyActorRef, inspect: (seen: InspectionEvent) => void): void {
+function observeStep(self: AnyActorRef, inspect: (seen: InspectionEvent) => void): void {
   let microsteps = 0;
   setInspector(self.system, (seen) => {
     if (seen.type === '@xstate.microstep' && ++microsteps > MICROSTEPS_MAX) {

@@ -2,14 +2,12 @@
  * Checks a path of a search on the real runtime. A search fires any timer at any time, and ignores the messages
  * that a machine sends to itself, so some of its paths cannot happen.
  */
-import type { AnyEventObject, AnyStateMachine } from 'xstate';
+import type { AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import { protect } from '../in-place.ts';
 import { awaitInvariants } from '../invariants.ts';
 import { keyOf, type AnyModel } from '../model-paths.ts';
 import { warn } from '../printable.ts';
 import type { Visit } from '../search/steps.ts';
-import { INIT } from '../take-step.ts';
 import { RealRun, isTimeout, type Goal, type PlannedStep, type Timer } from './real-run.ts';
 
 type Path = readonly PlannedStep[];
@@ -22,14 +20,6 @@ export type Verdict =
 
 /** Step `later` happens at least `ms` after step `earlier`. A negative value limits how late `earlier` is. */
 type Constraint = readonly [earlier: number, later: number, ms: number];
-
-/** The path of events that have no guesses and no pinned time. */
-export const pathOf = (input: unknown, events: readonly AnyEventObject[]): Path =>
-  [{ type: INIT, input }, ...events].map((event, seed) => ({
-    event,
-    stimulus: { event },
-    moment: { nowMs: Date.now(), seed },
-  }));
 
 const headOf = (error: unknown): string => errorMessage(error).split('\n', 2).join();
 
@@ -99,13 +89,10 @@ export class Replay {
   #judge(path: Path, goal: Goal): Verdict {
     let doubt: string | undefined;
     for (const waits of this.#schedules(path)) {
-      const { restore } = this.#protect(path);
       const run = new RealRun(this.#machine, this.#model, path, goal);
       path.every((step, at) => take(run, step, at, waits[at] ?? 0));
       const { wanted, last } = run;
       this.#onRun?.(last?.depth ?? 0);
-      if (wanted) wanted.state = restore(wanted.state);
-      else restore();
 
       if (wanted && run.doubt === undefined) return { type: 'real', real: wanted };
       doubt ??= run.doubt;
@@ -113,10 +100,6 @@ export class Replay {
         doubt ??= `${last.event.type} throws there: ${headOf(last.fault.error)}`;
     }
     return doubt === undefined ? { type: 'impossible' } : { type: 'unknown', doubt };
-  }
-
-  #protect(path: Path) {
-    return protect(this.#machine.config.context, ...path.map(({ event }) => event));
   }
 
   /**
@@ -138,7 +121,6 @@ export class Replay {
   /** Takes the path regardless of the clock, to learn which timers run during each step. */
   #constraints(path: Path): Constraint[] {
     if (!path.some(isTimeout)) return [];
-    const { restore } = this.#protect(path);
     const run = new RealRun(this.#machine, this.#model, path);
     const starts = new Map<Timer, number>();
     const constraints: Constraint[] = [];
@@ -158,7 +140,6 @@ export class Replay {
       if (due) run.fire(due, step);
       else run.send(step);
     }
-    restore();
     return constraints;
   }
 }
