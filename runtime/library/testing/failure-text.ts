@@ -3,7 +3,7 @@ import { inspect } from 'node:util';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { temporalTypeOf } from '../../../machines/kernel/temporal.ts';
 import { eventName, stateName } from './model-paths.ts';
-import { pathTo, type Visit } from './search/steps.ts';
+import { pathTo, secretsOf, type Visit } from './search/steps.ts';
 import { actorNameOf } from './search/stimuli.ts';
 
 /** Formats a value on one line, with actor refs and errors in short. */
@@ -20,7 +20,7 @@ export function shown(value: unknown): string {
       Object.entries(one).map(([key, item]) => [key, short(item, depth - 1)]),
     );
     if (!(one instanceof Error)) return one.constructor === Object ? fields : one;
-    const made = `new Error(${inspect(one.message)})`;
+    const made = `new ${one.constructor.name}(${inspect(one.message)})`;
     return as(Object.keys(one).length > 0 ? `Object.assign(${made}, ${shown(fields)})` : made);
   };
   return inspect(short(value, 6), {
@@ -34,6 +34,8 @@ export function shown(value: unknown): string {
 /** Returns an error that shows the path to `failed`, as the real runtime took it if it was replayed. */
 export function failureOf(failed: Visit, cause: unknown): Error {
   const visit = failed.real ?? failed;
+  // The machine may have derived other values from a secret, so such a path shows no data at all.
+  const isSecret = secretsOf(failed).length > 0;
   const guessed = new Map<string, Set<string>>();
   const lines = pathTo(visit).map(({ before, stimulus, event, state, depth }) => {
     const { type: _, actorId: __, ...fields } = event;
@@ -46,7 +48,7 @@ export function failureOf(failed: Visit, cause: unknown): Error {
         ? fields
         : undefined;
 
-    const isGuessed = stimulus.guess !== undefined && data !== undefined;
+    const isGuessed = stimulus.guess !== undefined && data !== undefined && !isSecret;
     if (isGuessed) {
       const option = !before?.state
         ? 'input'
@@ -62,7 +64,7 @@ export function failureOf(failed: Visit, cause: unknown): Error {
     return [
       `  ${depth}.`,
       before?.state ? eventName(before.state, event) : 'start',
-      data !== undefined && shown(data),
+      data !== undefined && !isSecret && shown(data),
       isGuessed && '(guessed)',
       stimulus.chance && '(later, and with other random numbers)',
       state && stateName(state) && `→ ${stateName(state)}`,
@@ -85,10 +87,10 @@ export function failureOf(failed: Visit, cause: unknown): Error {
   });
 
   const last = visit.state ?? visit.before?.state;
-  const context = last && shown(last.context);
+  const context = last && !isSecret && shown(last.context);
   const omitted = [...new Set(pathTo(visit).flatMap((step) => step.omitted ?? []))];
   const parts = [
-    `${visit.before || visit.state ? '' : 'The machine cannot start: '}${errorMessage(cause)}`,
+    `${visit.before || visit.state ? '' : 'The machine cannot start: '}${messageOf(failed, cause)}`,
     `Path to the failure:\n${shownLines.join('\n')}`,
     context &&
       context !== '{}' &&
@@ -97,8 +99,20 @@ export function failureOf(failed: Visit, cause: unknown): Error {
       `Check whether something that tests do not run prevents this: ${omitted.join(', ')}.`,
     Object(cause).name === 'ReferenceError' &&
       "If this is a browser global, run the tests with a DOM, such as Vitest's `environment: 'jsdom'`.",
+    visit.depth === 1 &&
+      /Cannot read properties of/.test(errorMessage(cause)) &&
+      'If your program always sends another event first, name it in `startWith`.',
+    isSecret &&
+      'The data is not shown, because it has a constant that the code does not spell out, and that may be a secret. To see it, give the data as samples.',
     options.length > 0 &&
       `If a guessed value cannot occur, replace it in these options:${options.join('')}`,
   ];
-  return new Error(parts.filter(Boolean).join('\n\n'), { cause });
+  return new Error(parts.filter(Boolean).join('\n\n'), isSecret ? {} : { cause });
 }
+
+/** The message of an error in a step, without the constants on its path that may be secrets. */
+export const messageOf = (visit: Visit, error: unknown): string =>
+  secretsOf(visit).reduce<string>(
+    (text, secret) => text.replace(new RegExp(RegExp.escape(String(secret)), 'gi'), '(a constant)'),
+    errorMessage(error),
+  );

@@ -18,30 +18,26 @@ import type { ResumeOptions } from '../../../supervisor/index.ts';
 import { warn } from './printable.ts';
 import { unhandledRejections } from './rejections.ts';
 import { durableCases } from './restore-paths.ts';
-import {
-  furtherWarning,
-  searchMachine,
-  withOpenGuards,
-  type Findings,
-} from './search/search-machine.ts';
+import { searchMachine, withOpenGuards, type Findings } from './search/search-machine.ts';
 import { pathTo, type Visit } from './search/steps.ts';
 import { deadTransitions, transitionsOf } from './uncovered.ts';
 
 /** A schema that is stricter than the machine's own actions would stop its next release. */
-function warnOfSchema(machine: AnyStateMachine, visit: Visit, warnings: StorageWarnings): void {
-  if (!schemaOf(machine) || !visit.state) return;
-  const resultOf = ({ state }: Visit) => conformed(machine, state?.context as object);
-  const result = resultOf(visit);
-  // Guessed data proves nothing. A guessed input counts as real if the schema accepts its context.
-  const isGuessed = (step: Visit): boolean =>
-    step.stimulus.guess !== undefined &&
-    (step.before ? Object.keys(step.event).length > 1 : resultOf(step).type === 'invalid');
-  if (result.type === 'valid' || pathTo(visit).some(isGuessed)) return;
+function schemaFailure(machine: AnyStateMachine, visits: readonly Visit[], findings: Findings) {
+  const problemOf = ({ state }: Visit): string | undefined => {
+    const result = conformed(machine, state?.context as object);
+    return result.type === 'invalid' ? result.problem : undefined;
+  };
+  // Invented data proves nothing. An invented input counts as real if the schema accepts its context.
+  const isInvented = (step: Visit): boolean =>
+    (step.parts?.length ?? 0) > 1 && (step.before !== undefined || problemOf(step) !== undefined);
+  const isFirst = (visit: Visit): boolean =>
+    problemOf(visit) !== undefined &&
+    pathTo(visit).every((step) => !isInvented(step) && (step === visit || !problemOf(step)));
 
-  warnings.once(
-    `schema ${result.problem}`,
-    `In ${machine.id}, after ${visit.event.type}, ${result.problem}. A release is refused if a stored context fails the schema.`,
-  );
+  const visit = schemaOf(machine) && visits.find((one) => isFirst(one) && findings.isPossible(one));
+  const advice = 'A release is refused if a stored context fails the schema.';
+  return visit && failureOf(visit, new Error(`In ${machine.id}, ${problemOf(visit)}. ${advice}`));
 }
 
 /** One case for the start, and one for each transition that is taken, fails or can never be taken. */
@@ -67,13 +63,11 @@ export function ownTests(
   const runCoverage = new ModelCoverage(machine);
 
   const findings = searchMachine(machine, model, searchCoverage);
-  const { passed, further, isComplete } = findings;
+  const { passed, isComplete } = findings;
   for (const warning of findings.warnings) warn(warning);
   // Forced steps check neither invariants nor restores, so they cannot make up for a search that got nowhere.
   const needsRealSteps = !snapshot || durable || model.always !== undefined;
-  // With a behaviour file, a failure that a guess may have caused is a step in the file instead.
-  const failures =
-    snapshot && (passed.length > 0 || !needsRealSteps) ? findings.certain : findings.failures;
+  const failures = needsRealSteps || passed.length > 0 ? findings.failures : [];
   const transitions = transitionsOf(machine);
   const dead = deadTransitions(machine);
   const whyUncovered = searchCoverage.whyUncovered();
@@ -87,7 +81,8 @@ export function ownTests(
       if (failure) throw failure;
       const [late] = await findings.lateFailures(visits);
       if (late) throw failureOf(late, late.fault?.error);
-      for (const visit of visits) warnOfSchema(original, visit, warnings);
+      const misfit = schemaFailure(original, visits, findings);
+      if (misfit) throw misfit;
       await restore?.();
       if (file === undefined) return;
       for (const { taken } of visits) runCoverage.record(taken);
@@ -104,7 +99,7 @@ export function ownTests(
     needsRealSteps &&
     transitions.length > 0 &&
     failures.length === 0 &&
-    [...passed, ...further].every(({ taken }) => taken.length === 0);
+    passed.every(({ taken }) => taken.length === 0);
   const reasons = Object.entries(whyUncovered).map(([name, why]) => `\n  ${name}: ${why}`);
   const start = testOf(
     'starts',
@@ -128,12 +123,7 @@ export function ownTests(
       ? new Error(dead.get(id))
       : failureIn(({ before, taken }) => before !== undefined && taken[0] === id);
     const name = count === 1 ? title : `${title} (${count})`;
-    const others = further.filter(({ taken }) => taken.includes(id));
     if (failure || visits.length > 0) cases.push(testOf(name, visits, failure));
-    else if (others.length > 0) {
-      const { run } = testOf(name, others);
-      cases.push({ name, run: () => run().catch((error) => warn(furtherWarning(machine, error))) });
-    }
   }
 
   if (snapshot) {

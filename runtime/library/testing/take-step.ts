@@ -6,10 +6,12 @@ import { types } from 'node:util';
 import {
   createEmptyActor,
   type AnyActor,
+  type AnyActorRef,
   type AnyActorScope,
   type AnyEventObject,
   type AnyMachineSnapshot,
   type AnyStateMachine,
+  type InspectionEvent,
 } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { isPromiseLogic } from '../../../supervisor/calls/call-policy.ts';
@@ -202,15 +204,8 @@ function scopeFor(
   if (from) self.getSnapshot = () => from;
   self.send = (sent) => void running?.sentToSelf.push(sent);
   setIdGenerator(internals(self), () => `x:${++past.actors}`);
-
-  let microsteps = 0;
-  setInspector(self.system, (seen) => {
-    const actor = seen.actorRef as AnyActor;
-    if (seen.type === '@xstate.actor' && !isPromiseLogic(actor.logic)) reportReads(actor, step);
+  observeStep(self, (seen) => {
     if (seen.type !== '@xstate.microstep') return;
-    if (++microsteps > MICROSTEPS_MAX) refuseEndless(seen.snapshot as AnyMachineSnapshot);
-    // A child machine reports the steps of its own start to the same system.
-    if (actor !== self) return;
     for (const transition of transitionsIn(seen).map(transitionIdOf)) {
       step.taken.push(transition);
       onTaken?.(transition);
@@ -292,10 +287,22 @@ function reportReads(child: AnyActor, creator: TakenStep): void {
   Object.defineProperty(child, 'getSnapshot', { value, configurable: true, writable: true });
 }
 
-function refuseEndless({ machine, value }: AnyMachineSnapshot): void {
-  if (machine.config.options?.maxIterations !== undefined) return;
-  throw new EndlessStep(
-    `after ${MICROSTEPS_MAX} eventless transitions or raised events, the machine is in ${JSON.stringify(value)}. ` +
-      "Break the loop, or set the machine's `options.maxIterations` if the loop is finite.",
-  );
+/** Reports what `self` does in its next step, and throws `EndlessStep` in one that does not end. */
+function observeStep(self: AnyActorRef, inspect: (seen: InspectionEvent) => void): void {
+  let microsteps = 0;
+  setInspector(self.system, (seen) => {
+    if (seen.type === '@xstate.microstep' && ++microsteps > MICROSTEPS_MAX) {
+      const { machine, value } = seen.snapshot as AnyMachineSnapshot;
+      if (machine.config.options?.maxIterations === undefined)
+        throw new EndlessStep(
+          `after ${MICROSTEPS_MAX} eventless transitions or raised events, the machine is in ${JSON.stringify(value)}. ` +
+            "Break the loop, or set the machine's `options.maxIterations` if the loop is finite.",
+        );
+    }
+    const actor = seen.actorRef as AnyActor;
+    if (seen.type === '@xstate.actor' && running && !isPromiseLogic(actor.logic))
+      reportReads(actor, running);
+    // A child machine reports the steps of its own start to the same system.
+    if (actor === self) inspect(seen);
+  });
 }

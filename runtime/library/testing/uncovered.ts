@@ -2,8 +2,6 @@
 import type { AnyStateMachine, AnyStateNode } from 'xstate';
 import { nodeAt, nodesOf } from '../../../supervisor/durable/releases/chart.ts';
 import { chartOf, statesOf, transitionIdOf, type ChartTransition } from '../charts/chart.ts';
-import { inlinedParams } from './search/guard-params.ts';
-import { serialize } from './search/source-text.ts';
 
 export const transitionsOf = (machine: AnyStateMachine): ChartTransition[] =>
   [...statesOf(chartOf(machine).root)].flatMap(({ transitions }) => transitions);
@@ -13,27 +11,6 @@ function competitorsOf(machine: AnyStateMachine, { source, event }: ChartTransit
   const node = nodeAt(machine, source);
   return (event === '' ? node?.always : node?.transitions.get(event)) ?? [];
 }
-
-/** The guards that decide between a transition and its rivals, with their parts and implementations. */
-function guardsOf(machine: AnyStateMachine, transition: ChartTransition): unknown[] {
-  const resolved = (guard: unknown): unknown[] => {
-    const { type = guard, guards = [] } = Object(guard) as { type?: unknown; guards?: unknown[] };
-    const named: unknown = typeof type === 'string' && machine.implementations.guards[type];
-    return [guard, ...(named ? [named] : []).flatMap(resolved), ...guards.flatMap(resolved)];
-  };
-  return competitorsOf(machine, transition).flatMap(({ guard }) => resolved(guard));
-}
-
-export const guardTextOf = (machine: AnyStateMachine, transition: ChartTransition): string =>
-  serialize(guardsOf(machine, transition));
-
-/** The code of those guards that have `params`, with the values in place. By default, for all transitions. */
-export const paramsTextOf = (machine: AnyStateMachine, transitions = transitionsOf(machine)) =>
-  [...new Set(transitions.flatMap((transition) => guardsOf(machine, transition)))]
-    .map((guard) => Object(guard) as { type: string; params?: unknown })
-    .map(({ type, params }) => inlinedParams(machine.implementations.guards[type], params))
-    .filter(Boolean)
-    .join('\n');
 
 /** The reasons by transition id. It assumes that every guard can be true or false. */
 export function deadTransitions(machine: AnyStateMachine): Map<string, string> {

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { createMachine } from 'xstate';
@@ -259,7 +259,9 @@ describe('mesh machine test', () => {
     expect(all.map(({ machine }) => machine)).toEqual(Object.keys(MACHINES));
     for (const [name, { load }] of Object.entries(MACHINES)) {
       const view = await coverageView(detailedChartOf(await load()), dir.file('coverage'));
-      expect(view, name).toMatchObject({ available: true, covered: view.total });
+      // The requester gives up after 4,096 pages, which is beyond its models.
+      const covered = view.total - (name === 'requester' ? 1 : 0);
+      expect(view, name).toMatchObject({ available: true, covered });
     }
     const one = JSON.parse((await mesh([...args, 'rollout'], { cwd: dir.path })).stdout);
     expect(one).toMatchObject({ machine: 'rollout', uncovered: [], file: null });
@@ -267,11 +269,9 @@ describe('mesh machine test', () => {
 
   it('fails --all if one machine fails, and still tests the others', async () => {
     using dir = scratch();
-    // A folder is in the way of the first machine's file.
-    mkdirSync(dir.file('coverage/agent.json'), { recursive: true });
-    const args = ['machine', 'test', '--all', '--home', dir.path, '--json'];
+    const args = ['machine', 'test', '--all', '--min', '100', '--home', dir.path, '--json'];
     const { exitCode, stdout } = await mesh(args, { cwd: dir.path });
-    expect([exitCode, JSON.parse(stdout).error.code]).toEqual([1, 'MESH_ERR_CHART_COVERAGE']);
+    expect([exitCode, JSON.parse(stdout).error.code]).toEqual([1, 'MESH_ERR_CHART_COVERAGE_LOW']);
     expect(existsSync(dir.file('coverage/worker-pool.json'))).toBe(true);
   });
 

@@ -8,7 +8,7 @@ import {
 import { hasActiveNodes } from '../../../../supervisor/xstate/internals.ts';
 import { isPlain, standIn, standInPath } from '../../testing/behaviour/stand-in.ts';
 import { firstGuesses } from '../../testing/search/search-machine.ts';
-import type { Visit } from '../../testing/search/steps.ts';
+import { secretsOf, type Visit } from '../../testing/search/steps.ts';
 
 /** The guesses that are tried for one click. */
 const GUESSES_MAX = 12;
@@ -18,7 +18,9 @@ const searches = new WeakMap<AnyStateMachine, Map<string, readonly Visit[]>>();
 
 function guessedSteps(machine: AnyStateMachine, startWith: readonly string[]): readonly Visit[] {
   try {
-    return firstGuesses(machine, { startWith }).filter(({ stimulus }) => stimulus.guess);
+    return firstGuesses(machine, { startWith }).filter(
+      (visit) => visit.stimulus.guess && secretsOf(visit).length === 0,
+    );
   } catch {
     // The step then gets a stand-in, and shows its own errors.
     return [];

@@ -1,9 +1,7 @@
 /** Continues from the selected steps with stand-ins for data, and overrules the guards that still refuse. */
 import type { AnyMachineSnapshot } from 'xstate';
 import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
-import { Shape } from '../search/shape.ts';
-import { SourceText, serialize } from '../search/source-text.ts';
-import { paramsTextOf } from '../uncovered.ts';
+import { constantsOf } from '../search/constants.ts';
 import { hasStandIn, stepsTo, type Step } from './file.ts';
 import { PAST_ERRORS, namesIn, triggerFor, type Choice, type Option } from './names.ts';
 import type { Player } from './player.ts';
@@ -18,18 +16,14 @@ const VARIATIONS_MAX = 2;
 export class ForcedSearch {
   readonly #selection: Selection;
   readonly #player: Player;
-  readonly #source: SourceText;
   /** One step for each combination of states and actors. */
   readonly #situations = new Map<string, Step>();
   readonly #attempted = new Set<Step>();
   readonly #variations = new Map<string, number>();
 
   constructor(selection: Selection) {
-    const { machine } = selection.player;
-    const text = serialize([machine.config, machine.implementations]) + paramsTextOf(machine);
     this.#selection = selection;
     this.#player = selection.player;
-    this.#source = new SourceText(text, '');
   }
 
   run(): void {
@@ -147,15 +141,17 @@ export class ForcedSearch {
         ? [this.#selection.table.get({ ...step, data: `${step.data} where ${fixed}` })]
         : [];
     };
-    const variants = [...this.#player.play(step).reads]
-      .slice(0, PARTS_MAX)
-      .flatMap(([path, callbacks]) => {
-        if (callbacks.length > 0) return callbacks.flatMap((name) => fixing(`${path} calls`, name));
-        const literals = new Set(this.#source.compared(new Shape(path.split('.').at(-1) ?? '')));
-        return [...literals.values().take(PARTS_MAX), null]
-          .flatMap((value) => fixing(path, value))
-          .filter((variant) => this.#player.play(variant).state);
-      });
+    const { reads, verdicts, taken } = this.#player.play(step);
+    const code = [verdicts.map(({ option }) => option.guard), taken.map(({ actions }) => actions)];
+    const literals = [...constantsOf(code, this.#player.machine).values].flatMap(
+      ([value, isSpelled]) => (isSpelled ? value : []),
+    );
+    const variants = [...reads].slice(0, PARTS_MAX).flatMap(([path, callbacks]) => {
+      if (callbacks.length > 0) return callbacks.flatMap((name) => fixing(`${path} calls`, name));
+      return [...literals.slice(0, PARTS_MAX), null]
+        .flatMap((value) => fixing(path, value))
+        .filter((variant) => this.#player.play(variant).state);
+    });
 
     for (const variant of variants) this.#selection.keepIfNew(variant);
     for (const variant of variants) this.#attempt(variant);

@@ -18,12 +18,19 @@ export type Rerun = (replace: (args: GuardArgs) => GuardArgs) => unknown;
 /** Makes the decisions of the copy. */
 export interface Overrides {
   /** Called for every transition that XState considers. Without a guard, `evaluate` returns true. */
-  guard(transition: Transition, evaluate: (args?: GuardArgs) => boolean, args: GuardArgs): boolean;
+  guard(
+    transition: Transition,
+    evaluate: (args?: GuardArgs) => boolean,
+    args: GuardArgs,
+    definition: unknown,
+  ): boolean;
+  /** Gives other arguments to a built-in action, or to a function for an input, an output, a delay or parameters. */
+  replace?(code: unknown, args: GuardArgs): GuardArgs;
   /**
    * Whether the step continues after this exception. A built-in action is then left out, and gets
    * the parameters `SKIPPED`. An input, output or parameter becomes a stand-in.
    */
-  skips(error: unknown, rerun: Rerun): boolean;
+  skips(error: unknown): boolean;
   /** Records the built-in actions of the current step. */
   order?(): ActionOrder | undefined;
 }
@@ -39,28 +46,29 @@ type Resolved = [state: unknown, params: unknown, more?: readonly unknown[] | un
 /** `provide` builds new state nodes, so `original` does not change. */
 export function forceable(original: AnyStateMachine, overrides: Overrides): AnyStateMachine {
   const attempt = <Result>(
+    code: unknown,
     run: (replace: Parameters<Rerun>[0]) => Result,
     fallback: () => Result,
   ): Result => {
     try {
-      return run((args) => args);
+      return run((args) => overrides.replace?.(code, args) ?? args);
     } catch (error) {
-      if (!overrides.skips(error, run)) throw error;
+      if (!overrides.skips(error)) throw error;
       return fallback();
     }
   };
   const unknown = (): unknown => standIn('unknown');
-  const safeValue = (value: unknown): unknown =>
+  const safeValue = (value: unknown, code = value): unknown =>
     typeof value === 'function'
       ? (args: GuardArgs, params: unknown) =>
-          attempt((replace) => value(replace(args), params), unknown)
+          attempt(code, (replace) => value(replace(args), params), unknown)
       : value;
 
   const safeAction = <Action>(action: Action, key?: unknown): Action => {
     const { params, resolve, retryResolve } = Object(action);
     if (typeof action === 'object' && typeof params === 'function') {
       const watched = (args: never) => (overrides.order?.()?.watchParams(params) ?? params)(args);
-      return { ...action, params: safeValue(watched) };
+      return { ...action, params: safeValue(watched, params) };
     }
     if (typeof action !== 'function' || !Object.hasOwn(action, 'resolve')) return action;
 
@@ -76,6 +84,7 @@ export function forceable(original: AnyStateMachine, overrides: Overrides): AnyS
         const fields =
           overrides.order?.()?.watch(own, typeof key === 'string' ? key : undefined) ?? own;
         const [state, resolved, more] = attempt<Resolved>(
+          action,
           (replace) => {
             const seen = replace(args);
             return resolve(
@@ -103,8 +112,8 @@ export function forceable(original: AnyStateMachine, overrides: Overrides): AnyS
       ? delay
       : (args: GuardArgs, params: unknown) => {
           const watched = overrides.order?.()?.watchDelay(delay as never) ?? delay;
-          const ms = attempt((replace) => watched(replace(args), params), unknown);
-          return typeof ms === 'string' || typeof ms === 'function' ? 1 : ms;
+          const ms = attempt(delay, (replace) => watched(replace(args), params), unknown);
+          return typeof ms === 'string' || typeof ms === 'function' ? Number(ms) || 1 : ms;
         };
 
   const { actions, delays } = original.implementations;
@@ -122,11 +131,15 @@ export function forceable(original: AnyStateMachine, overrides: Overrides): AnyS
     for (const invoked of node.invoke) Object.assign(invoked, { input: safeValue(invoked.input) });
 
     for (const transition of [node.always ?? [], ...node.transitions.values()].flat()) {
-      const real = and(
-        (transition.guard ? [transition.guard] : []) as [],
-      ) as unknown as BuiltInGuard;
+      const { guard } = transition;
+      const real = and((guard ? [guard] : []) as []) as unknown as BuiltInGuard;
       const check = (state: unknown, args: GuardArgs): boolean =>
-        overrides.guard(transition, (seen = args) => Boolean(real.check(state, seen, real)), args);
+        overrides.guard(
+          transition,
+          (seen = args) => Boolean(real.check(state, seen, real)),
+          args,
+          guard,
+        );
       transition.guard = Object.assign(() => false, { check });
       transition.actions = transition.actions.map(safeAction);
     }

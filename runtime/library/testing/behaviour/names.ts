@@ -22,6 +22,7 @@ export interface Option {
   readonly name: string;
   readonly choice: Choice;
   readonly isGuarded: boolean;
+  readonly guard: unknown;
   readonly actions: readonly unknown[];
 }
 
@@ -73,7 +74,7 @@ export function listOptions(machine: AnyStateMachine): Map<string, Option> {
         const target = transition.target?.map(nodeName).join(' + ') || '(stays)';
         const name = unique(`${state}: ${trigger} → ${target}`, (other) => names.has(other));
         const { guard, actions } = transition;
-        const option = { name, choice, isGuarded: guard !== undefined, actions };
+        const option = { name, choice, isGuarded: guard !== undefined, guard, actions };
         names.add(name);
         options.push(option);
         all.set(transitionIdOf(transition), option);

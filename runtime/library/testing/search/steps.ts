@@ -1,25 +1,20 @@
-/** Takes single steps of a machine without effects, and checks the state that each one reaches. */
+/** A step on a path, and the checks of the state that it reaches. */
 import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
-import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
-import { copyOf } from '../in-place.ts';
+import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { handlerOf } from '../model-coverage.ts';
 import { checkInvariants } from '../invariants.ts';
 import { fieldsOf, type AnyModel } from '../model-paths.ts';
 import { pinned, type Moment } from '../pinned.ts';
-import { awaitedAfter, mayOccur } from '../start-with.ts';
 import { takeStep, type StepOptions, type TakenStep } from '../take-step.ts';
-import type { Guess, Guesser, Spied } from './guesser.ts';
-import { learnFromAction, learnFromContext } from './shape.ts';
+import { PRIVATE, isDoubtful, type Guess, type Part } from './invented.ts';
 import { EndlessStep } from './watchdog.ts';
 
-/** Watching a step costs more than taking it, so only the first steps with each event type and shape are watched. */
-const WATCHED_MAX = 8;
 export { INIT } from '../take-step.ts';
 
 /** What is sent to the machine. The start is an `xstate.init` event with the input. */
 export interface Stimulus {
   readonly event: AnyEventObject;
-  /** Becomes the event's `field`, or the whole event if there is no such field. */
+  /** The invented data: the event's `field`, or all its fields if there is no such one. */
   readonly guess?: Guess;
   readonly field?: 'input' | 'output' | 'error';
   /** Selects other random numbers, and lets time pass before the step. */
@@ -33,6 +28,10 @@ export interface Visit {
   readonly before: Visit | undefined;
   readonly stimulus: Stimulus;
   readonly event: AnyEventObject;
+  /** The invented values in `event`. */
+  parts?: readonly Part[] | undefined;
+  /** Whether the path has an invented value that its type may rule out, such as null or a negative number. */
+  isDoubtful?: boolean | undefined;
   readonly moment: Moment;
   readonly depth: number;
   /** Undefined if the step threw. */
@@ -43,6 +42,10 @@ export interface Visit {
   /** An actor that the step looked up in its system, and that exists only in a real one. */
   missingActor?: string;
   hasSent?: boolean;
+  /** The types of the actions that XState would execute. */
+  effects?: string;
+  /** The identity of the state that it reaches. Only one visit with a key is continued. */
+  key?: string;
   /** Whether the step read the snapshot of a child, which a stub cannot provide. */
   readsChild?: boolean;
   /** The timers and invoked actors that have ended and not started again, by their event's subject. */
@@ -67,72 +70,45 @@ export function pathTo(visit: Visit): Visit[] {
   return path.toReversed();
 }
 
-export class Steps {
-  /** An estimate of the work so far. Unlike time, it is the same in every run. */
-  cost = 0;
-  readonly #machine: AnyStateMachine;
-  readonly #model: AnyModel;
-  readonly #guesser: Guesser;
-  readonly #nowMs: number;
-  readonly #counts = new Map<string, number>();
-  /** An endless step is slow to find, so it stands for all later steps with its event type. */
-  readonly #endless = new Map<string, Visit>();
+export const isIgnored = ({ before, taken }: Visit): boolean =>
+  before !== undefined && taken.length === 0;
 
-  constructor(machine: AnyStateMachine, model: AnyModel, guesser: Guesser, nowMs: number) {
-    this.#machine = machine;
-    this.#model = model;
-    this.#guesser = guesser;
-    this.#nowMs = nowMs;
-  }
+/** The message of a failure, without the event that XState quotes in some. */
+export const faultText = ({ fault }: Visit): string =>
+  fault ? errorMessage(fault.error).replace(/\{"type":.*\}/, '') : '';
 
-  /**
-   * With `spied`, guesses are spies, and the step only serves to learn their shapes. Returns `before`
-   * if `startWith` rules the step out.
-   */
-  take(before: Visit | undefined, stimulus: Stimulus, spied?: Spied): Visit {
-    if (before?.state && !mayOccur(before.state, before.awaited, stimulus.event.type))
-      return before;
-    const { guess, field, chance = 0 } = stimulus;
-    const kind = `${stimulus.event.type} ${spied !== undefined}`;
-    const endless = this.#endless.get(kind);
-    if (endless) return endless;
-    const value =
-      guess && (spied ? this.#guesser.spy(guess, spied) : this.#guesser.build(guess).value);
-    const filled = field ? { ...stimulus.event, [field]: value } : (value as AnyEventObject);
-    const event = guess ? filled : stimulus.event;
-    const depth = before ? before.depth + 1 : 0;
-    const nowMs = (before?.moment.nowMs ?? this.#nowMs) + (chance && 10 ** (chance % 11));
-    const moment = { nowMs, seed: depth + 1000 * chance };
-    const visit = newVisit(before, stimulus, event, moment);
-    const from = before?.state;
-    const key = `${kind} ${guess?.shape.summary()}`;
-    const count = this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1).get(key) ?? 0;
-    const compute = () => this.#compute(visit, count <= WATCHED_MAX, spied !== undefined);
-    if (spied) withClonableProxies(compute);
-    else compute();
-    if (before && visit.fault?.error instanceof EndlessStep) this.#endless.set(kind, visit);
-    const awaited = before ? before.awaited : this.#model.startWith;
-    visit.awaited = visit.taken.length > 0 ? awaitedAfter(awaited, event.type) : awaited;
-    if (visit.state && spied) learnFromContext(visit.state.context, from?.context);
-    return visit;
-  }
+/** Failures with the same key count as one. */
+export const faultKey = (visit: Visit): string =>
+  visit.fault
+    ? `${visit.taken[0]} ${faultText(visit)
+        .slice(0, 1_000)
+        .replace(/[\w$]+-\d+/g, '')}`
+    : '';
 
-  /** Takes one or more steps, and stops at the first that fails. */
-  follow(from: Visit | undefined, stimuli: readonly Stimulus[]): Visit {
-    let visit = from;
-    for (const stimulus of stimuli) if (!visit?.fault) visit = this.take(visit, stimulus);
-    return visit as Visit;
-  }
+/** Like `isDoubtful`, with all that has been learned since the step was taken. */
+export const hasDoubtfulData = (visit: Visit): boolean =>
+  pathTo(visit).some(({ parts }) => parts?.some(isDoubtful));
 
-  #compute(visit: Visit, isWatched: boolean, isSpied: boolean): void {
-    const from = visit.before?.state;
-    const step = runStep(this.#machine, this.#model, visit, { isWatched });
-    if (!isSpied) visit.mutated = step.mutated;
-    for (const { type, params } of step.effects)
-      if (type.startsWith('xstate.')) learnFromAction(type, params as object);
-    this.cost +=
-      1 + (from ? activeNodesOf(from).length : 0) / 12 + step.size / 30 + visit.taken.length / 3;
-  }
+/** The values on the path that may be secrets, and those from the fields of the context that are `omitted`. */
+export const secretsOf = (visit: Visit, omitted?: ReadonlySet<string>): unknown[] =>
+  pathTo(visit)
+    .flatMap(({ parts = [] }) => parts)
+    .filter(
+      ({ choice: { origin } }) => origin === PRIVATE || origin?.some((key) => omitted?.has(key)),
+    )
+    .map(({ value }) => value);
+
+/** Up to `max` items for each key, in their order. */
+export function firstOfEach<Item>(
+  items: readonly Item[],
+  max: number,
+  key: (item: Item) => string,
+): Item[] {
+  const counts = new Map<string, number>();
+  return items.filter((item) => {
+    const name = key(item);
+    return (counts.set(name, (counts.get(name) ?? 0) + 1).get(name) ?? 0) <= max;
+  });
 }
 
 /** A step that has yet to run. */
@@ -194,23 +170,6 @@ function fail(visit: Visit, error: unknown): void {
   visit.fault = { kind: 'exception', error };
   if (before?.state && taken.length === 0)
     taken.push(...handlerOf(before.state, event, error instanceof EndlessStep));
-}
-
-/** The real `structuredClone` throws on a proxy, which would hide how the copy is used. */
-export function withClonableProxies(run: () => unknown): void {
-  const real = globalThis.structuredClone;
-  globalThis.structuredClone = <Value>(value: Value): Value => {
-    try {
-      return real(value);
-    } catch {
-      return copyOf(value) as Value;
-    }
-  };
-  try {
-    run();
-  } finally {
-    globalThis.structuredClone = real;
-  }
 }
 
 const isNaNField = ([, value]: readonly [string, unknown]): boolean => Number.isNaN(value);

@@ -1,60 +1,98 @@
-/** Lists what can be sent to a machine in a state: the user's samples, and guesses for the rest. */
+/** Lists what can be sent to a machine in a state: the user's samples, and invented data for the rest. */
 import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { nodesOf } from '../../../../supervisor/durable/releases/chart.ts';
 import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import { effectName } from '../../charts/chart.ts';
 import { eventsIn, isCrashing, type AnyModel } from '../model-paths.ts';
-import { accepts } from '../start-with.ts';
-import type { Guesser } from './guesser.ts';
-import type { SourceText } from './source-text.ts';
-import { INIT, subjectOf, type Stimulus } from './steps.ts';
+import { accepts, mayOccur } from '../start-with.ts';
+import { INIT } from '../take-step.ts';
+import { codeFor, constantsOf } from './constants.ts';
+import type { Guess, Inventor } from './invented.ts';
+import { subjectOf, type Stimulus, type Visit } from './steps.ts';
 
-/** The stimuli for one search. Without `guesser`, events that have no sample have only a type. */
+/** Each variant of an event multiplies the states. Twice as many are sent if they take new transitions. */
+const VARIANTS_MAX = 10;
+
+/** With `guess: false`, events that have no sample have only a type. */
 export class Stimuli {
-  readonly starts: readonly Stimulus[];
+  /** The variants that are sent besides the usual data. */
+  readonly offered = new Set<Guess>();
+  readonly #start: Stimulus;
   readonly #events: readonly Stimulus[];
-  readonly #results = new Map<string, Stimulus[]>();
   readonly #model: AnyModel;
-  readonly #guesser: Guesser | undefined;
+  readonly #inventor: Inventor | undefined;
+  readonly #usual = new WeakMap<Visit, Stimulus[]>();
+  readonly #results = new Map<string, Stimulus>();
+  readonly #variants = new Map<unknown, Guess[]>();
+  readonly #varied = new Map<Stimulus, Stimulus[]>();
 
-  constructor(machine: AnyStateMachine, model: AnyModel, source: SourceText, guesser?: Guesser) {
+  constructor(machine: AnyStateMachine, model: AnyModel, inventor: Inventor) {
     this.#model = model;
-    this.#guesser = guesser;
-    const event = { type: INIT, input: model.input };
-    const inputs = 'input' in model ? undefined : guesser?.samples('input', '');
-    this.starts = inputs?.map((guess) => ({ event, guess, field: 'input' })) ?? [{ event }];
+    this.#inventor = model.guess === false ? undefined : inventor;
+    const start = { type: INIT, input: model.input };
+    this.#start = 'input' in model ? { event: start } : this.#invent(start, '', 'input');
+
     const given = (model.samples ?? []) as readonly AnyEventObject[];
-    const descriptors = nodesOf(machine)
-      .flatMap(({ transitions }) => [...transitions.keys()])
-      .concat(model.startWith ?? [])
-      .filter(
-        (one) =>
-          !model.onlySamples &&
-          !one.startsWith('xstate.') &&
-          !given.some(({ type }) => accepts(one, type) && one !== '*'),
+    const handlers = nodesOf(machine).flatMap(({ transitions }) => [...transitions]);
+    const descriptors = [...handlers.map(([type]) => type), ...(model.startWith ?? [])].filter(
+      (one) =>
+        !model.onlySamples &&
+        !one.startsWith('xstate.') &&
+        !given.some(({ type }) => accepts(one, type) && one !== '*'),
+    );
+    // The code that handles a wildcard may name some of its events.
+    const namedFor = (descriptor: string): string[] =>
+      [...constantsOf(codeFor(machine, descriptor), machine).values].flatMap(([type, isSpelled]) =>
+        isSpelled && typeof type === 'string' && accepts(descriptor, type) ? type : [],
       );
-    const written = source
-      .find(String.raw`\btype\s*[!=]==?\s*['"]([^'"]+)|\bcase ['"]([^'"]+)`)
-      .flat();
-    const guessed = [...new Set(descriptors)].flatMap((descriptor): Stimulus[] => {
-      const isInvented = descriptor.endsWith('*');
-      const matching = written.filter(
-        (type) => type && descriptor !== '*' && accepts(descriptor, type),
-      );
-      const types = isInvented
-        ? [...new Set(matching), descriptor.replace('*', 'other')]
-        : [descriptor];
-      return types.flatMap((type) => {
-        const bare = { event: { type }, isInvented: isInvented && !matching.includes(type) };
-        return guesser?.samples('event', type).map((guess) => ({ ...bare, guess })) ?? [bare];
-      });
-    });
-    this.#events = [...given.map((one) => ({ event: one })), ...guessed];
+    const types = new Map<string, boolean>();
+    for (const descriptor of new Set(descriptors)) {
+      if (descriptor.endsWith('.*') && this.#inventor)
+        for (const type of namedFor(descriptor)) types.set(type, false);
+      types.set(descriptor.replace(/\*$/, 'other'), descriptor.endsWith('*'));
+    }
+    this.#events = [
+      ...given.map((event) => ({ event })),
+      ...[...types].map(([type, isInvented]) => ({ ...this.#invent({ type }, type), isInvented })),
+    ];
   }
 
-  /** Leaves out the events for which no active state has a transition. */
-  in(state: AnyMachineSnapshot, ended: ReadonlySet<string>): Stimulus[] {
-    if (state.status !== 'active') return [];
+  /** Returns false if the event has enough variants. */
+  offer(guess: Guess, isNeeded: boolean): boolean {
+    const others = this.#variants.get(guess.root) ?? [];
+    if (others.length >= VARIANTS_MAX * (isNeeded ? 2 : 1) || this.offered.has(guess)) return false;
+    this.#variants.set(guess.root, [...others, guess]);
+    this.offered.add(guess);
+    return true;
+  }
+
+  /** Without `visit`, the starts. Leaves out the events for which no active state has a transition. */
+  after(visit: Visit | undefined): Stimulus[] {
+    const usual = visit ? this.#usualAfter(visit) : [this.#start];
+    return usual.flatMap((one) => {
+      const varied = this.#varied.get(one) ?? [one];
+      for (const guess of this.#variants.get(one.guess?.root)?.slice(varied.length - 1) ?? [])
+        this.#varied.set(one, (varied.push({ ...one, guess }), varied));
+      return varied;
+    });
+  }
+
+  /** Whether a stimulus from another path can occur after this step. */
+  allows(visit: Visit, { event: { type } }: Stimulus): boolean {
+    return this.#usualAfter(visit).some(({ event }) => event.type === type);
+  }
+
+  #usualAfter(visit: Visit): Stimulus[] {
+    const { state, ended, awaited } = visit;
+    if (state?.status !== 'active') return [];
+    const usual =
+      this.#usual.get(visit) ??
+      this.#in(state, ended).filter(({ event }) => mayOccur(state, awaited, event.type));
+    this.#usual.set(visit, usual);
+    return usual;
+  }
+
+  #in(state: AnyMachineSnapshot, ended: ReadonlySet<string>): Stimulus[] {
     const descriptors = activeNodesOf(state).flatMap(({ transitions }) => [...transitions.keys()]);
     const own = eventsIn(state, { ...this.#model, input: undefined, samples: [] });
     if (this.#model.onlySamples && isCrashing(state)) return own.map((event) => ({ event }));
@@ -64,7 +102,7 @@ export class Stimuli {
       .flatMap((actorId) =>
         ['done', 'error'].map((end) => ({ type: `xstate.${end}.actor.${actorId}`, actorId })),
       )
-      .filter(({ type }) => descriptors.includes(type));
+      .filter(({ type }) => descriptors.some((one) => one !== '*' && accepts(one, type)));
     return [
       ...this.#events.filter(({ event }) => descriptors.some((one) => accepts(one, event.type))),
       ...[...own, ...spawned]
@@ -73,18 +111,22 @@ export class Stimuli {
     ];
   }
 
-  #resultsFor(state: AnyMachineSnapshot, event: AnyEventObject): Stimulus[] {
+  #resultsFor(state: AnyMachineSnapshot, event: AnyEventObject): Stimulus | [] {
     const [, end] = /^xstate\.(done|error)\.actor\./.exec(event.type) ?? [];
-    if (end === undefined || !this.#guesser) return [{ event }];
+    if (end === undefined || !this.#inventor) return { event };
     const [field, name] = [end === 'done' ? 'output' : 'error', actorNameOf(state, event)] as const;
-    const isSampled = this.#events.some((one) => one.event.type === event.type);
-    if (field in event && this.#model[`${field}s`]?.[name]) return [{ event }];
+    if (field in event && this.#model[`${field}s`]?.[name]) return { event };
+    if (this.#events.some((one) => one.event.type === event.type)) return [];
     const key = `${event.type} ${name}`;
-    const results =
-      this.#results.get(key) ??
-      this.#guesser.samples(field, name).map((guess) => ({ event, guess, field }));
-    this.#results.set(key, results);
-    return isSampled ? [] : results;
+    const result =
+      this.#results.get(key) ?? this.#invent({ ...event, [field]: undefined }, name, field);
+    this.#results.set(key, result);
+    return result;
+  }
+
+  #invent(event: AnyEventObject, name: string, field?: Stimulus['field']): Stimulus {
+    const guess = this.#inventor?.guessFor(name, field);
+    return { event, ...(guess && { guess }), ...(guess && field && { field }) };
   }
 }
 

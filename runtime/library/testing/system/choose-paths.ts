@@ -1,7 +1,7 @@
 /** Chooses the paths on which a system is tested, in the graph that the visits of a search form. */
 import type { AnyEventObject } from 'xstate';
 import { isTimeout } from '../replay/real-run.ts';
-import type { Visit } from '../search/steps.ts';
+import { hasDoubtfulData, type Visit } from '../search/steps.ts';
 import { internalRank, stopsTo, type Route, type Routes } from './routes.ts';
 import type { Stop, SystemModel } from './routes.ts';
 
@@ -15,12 +15,9 @@ const DETOUR_STEPS_MAX = 10_000;
 /** A step on a rare path may have no key, and is then a state of its own. */
 const nodeOf = (stop: Stop | undefined): unknown => stop?.key ?? stop;
 
-/** Whether a path has invented data that may be outside its type. Such a path is a last resort. */
-const isDoubtful: (visit: Visit) => boolean = () => false;
-
 export const plausibleFirst = (stops: readonly Stop[]): Stop[] => [
-  ...stops.filter((stop) => !isDoubtful(stop)),
-  ...stops.filter(isDoubtful),
+  ...stops.filter((stop) => !hasDoubtfulData(stop)),
+  ...stops.filter(hasDoubtfulData),
 ];
 
 export const takenOn = ({ stops }: Route): string[] => stops.flatMap(({ taken }) => taken);
@@ -117,7 +114,7 @@ export class Paths {
     let best: { path: Stop; route: Route; lost: number } | undefined;
     let misses = 0;
 
-    for (const { edge, path } of this.#pathsFrom(from, (step) => !isDoubtful(step))) {
+    for (const { edge, path } of this.#pathsFrom(from, (step) => !hasDoubtfulData(step))) {
       if (path.depth >= end || best?.lost === 0 || misses > MISSES_MAX) break;
       if (!edge.taken.some((id) => untaken.has(id))) continue;
       const taken = new Set(stopsTo(path).flatMap((stop) => stop.taken));

@@ -242,7 +242,7 @@ describe("a value in a guard's params", () => {
     expect(modelTests(guarded(check, params), { sut: idleSystem }).uncovered).toEqual([]);
   });
 
-  it.each([{}, { durable: true }])('leads only to warnings with %j', async (options) => {
+  it.each([{}, { durable: true }])('leads to failing cases with %j', async (options) => {
     const on = { crash: { actions: assign({ id: ({ context }) => context.user.id }) } };
     const machine = guarded(
       isCode,
@@ -250,8 +250,8 @@ describe("a value in a guard's params", () => {
       { entry: assign({ notData: () => () => {} }), on },
     );
 
-    expect(await failuresOf(machine, options)).toEqual([]);
-    expect(warnings).toHaveLength('durable' in options ? 2 : 1);
+    expect(await failuresOf(machine, options)).toHaveLength('durable' in options ? 2 : 1);
+    expect(warnings).toEqual([]);
   });
 });
 

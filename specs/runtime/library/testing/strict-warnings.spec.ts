@@ -29,16 +29,16 @@ describe('a context schema in modelTests', () => {
       },
     });
 
-  it('causes a warning if an action of the machine breaks it', async () => {
-    expect(await modelWarningsOf(counter(-1), {})).toEqual([
-      expect.stringMatching(/In counter, after change, the context field count/),
-    ]);
+  it('fails a case if an action of the machine breaks it', async () => {
+    await expect(modelWarningsOf(counter(-1), {})).rejects.toThrow(
+      /In counter, the context field count[^]*1\. change → closed ✗/,
+    );
   });
 
   it.each([
     ['all actions keep it', 1],
     ['only guessed data breaks it', ({ event }) => -Math.abs(event.count) - 1],
-  ])('causes none if %s', async (_, step) => {
+  ])('fails none if %s', async (_, step) => {
     expect(await modelWarningsOf(counter(step), {})).toEqual([]);
   });
 });

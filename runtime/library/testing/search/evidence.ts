@@ -1,0 +1,190 @@
+/** Decides whether a failure is the machine's own, or may be due to the shape of invented data. */
+import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { OTHER_KINDS, candidatesFor, seenBy } from './candidates.ts';
+import type { GraphParts } from './graph.ts';
+import { EXTRA, isDoubtful, usualChoice, type Choice, type Part, type Shape } from './invented.ts';
+import type { Call, Probes, Source } from './probes.ts';
+import { faultKey, faultText, hasDoubtfulData, pathTo, type Visit } from './steps.ts';
+import { valueAt } from './values.ts';
+import { WRONG_TYPE, extrasFor, lacksData, replay, settled } from './variants.ts';
+import { EndlessStep } from './watchdog.ts';
+
+/** `likely`: no other data avoids it on this path, but what avoids it on another path counts too. */
+type Verdict = 'own' | 'likely' | 'data';
+
+export class Evidence {
+  readonly #parts: GraphParts;
+  readonly #probes: Probes;
+  /** By failure, the shapes in which other text has avoided it on some path. */
+  readonly #culprits = new Map<string, Set<Shape>>();
+
+  constructor(parts: GraphParts) {
+    this.#parts = parts;
+    this.#probes = parts.probes;
+  }
+
+  /** Keeps the failures that data of the right shape would not avoid. */
+  filter(visits: readonly Visit[], isWorthIt = (_visit: Visit) => true): Visit[] {
+    const verdicts = visits.map((visit) => isWorthIt(visit) && this.#judge(visit));
+    // An id that matches no item is at fault also where there are no items to try.
+    const hasCulprit = (visit: Visit): boolean =>
+      pathTo(visit).some(({ parts }) =>
+        parts?.some(({ shape }) => this.#culprits.get(faultKey(visit))?.has(shape)),
+      );
+    return visits.filter(
+      (visit, at) => verdicts[at] === 'own' || (verdicts[at] === 'likely' && !hasCulprit(visit)),
+    );
+  }
+
+  #judge(visit: Visit): Verdict {
+    const { kind, error } = visit.fault ?? {};
+    if (kind === 'exception' && visit.missingActor !== undefined) return 'data';
+    if (this.#parts.model.guess === false || errorMessage(error).endsWith(' is not defined'))
+      return visit.stimulus.isInvented ? 'data' : 'own';
+    if (error instanceof EndlessStep) return hasDoubtfulData(visit) ? 'data' : 'own';
+    if (kind !== 'stuck' && faultKey(settled(this.#parts, visit)) !== faultKey(visit))
+      return 'data';
+
+    const call = this.#failedCall(visit);
+    const last = call.reads.at(-1);
+    const missing = kind === 'exception' && lacksData(visit) && this.#probes.nullUsedIn(visit);
+    if (missing && !this.#probes.isInvented(missing))
+      return this.#judgeNull(visit, { ...call, reads: [missing], spreads: [] });
+    // A spread may never be given such a field.
+    const isExtra = ({ shape, value }: Part) => shape.usual === EXTRA && value !== undefined;
+    if (pathTo(visit).some(({ parts }) => parts?.some(isExtra))) return 'data';
+
+    const isCrash = kind === 'exception' || kind === 'NaN';
+    if (isCrash && visit.stimulus.isInvented && call.reads.some(({ key }) => key === 'type'))
+      return 'data';
+    const sources = this.#probes.sourcesOf(visit, call);
+    // An error that the machine throws itself may be due to a doubtful value only if another value avoids it.
+    const isThrown = kind === 'exception' && !lacksData(visit);
+    if (sources.some(isDoubtful) && !isThrown) return 'data';
+    if (this.#withoutDoubts(visit).some((other) => this.#differs(visit, other))) return 'data';
+    if (!isCrash) return sources.some((one) => this.#lacksField(visit, call, one)) ? 'data' : 'own';
+
+    const isWrongType = WRONG_TYPE.test(errorMessage(error));
+    if (isWrongType && last && this.#probes.isInvented(last)) return 'data';
+    if (this.#hasCulprit(visit, call, sources, false)) return 'data';
+    // The machine may parse or look up text in a way that no known value satisfies.
+    const isParsed = (one: Source) => isText(one) && (one.shape.isKey || one.shape.isSized);
+    return sources.some(isParsed) ? 'data' : 'likely';
+  }
+
+  /** The function has found null in the context. Invented data may have selected the branch that left it there, which is no excuse. */
+  #judgeNull(visit: Visit, call: Call): Verdict {
+    const place = call.reads[0]?.path.slice(1) ?? [];
+    const hasValue = ({ before, state }: Visit): boolean =>
+      [before?.state, state].some((one) => (valueAt(one?.context, place) ?? null) !== null);
+    if (this.#withoutDoubts(visit).some((other) => this.#differs(visit, other) && hasValue(other)))
+      return 'data';
+
+    const writers = this.#probes.sourcesOf(visit, call);
+    const isCause = (one: Source): boolean =>
+      isDoubtful(one)
+        ? one.value !== false
+        : isText(one) && one.shape.isKey && one.step.before !== undefined;
+    if (writers.length === 0) return 'own';
+    if (writers.some(isCause) && !this.#isInitial(visit, place)) return 'data';
+    return this.#hasCulprit(visit, call, writers, true) ? 'data' : 'likely';
+  }
+
+  /** Whether the place has held null since the start. */
+  #isInitial(visit: Visit, place: readonly string[]): boolean {
+    const path = pathTo(visit).slice(0, -1);
+    return path.length > 0 && path.every(({ state }) => valueAt(state?.context, place) === null);
+  }
+
+  /** The path with the usual value in place of each doubtful one in turn. */
+  #withoutDoubts(visit: Visit): Visit[] {
+    return pathTo(visit).flatMap(({ parts = [], depth }) =>
+      [...new Set(parts.filter(isDoubtful).map(({ shape }) => shape))].map((shape) =>
+        replay(this.#parts, visit, [{ depth, shape, choice: usualChoice(shape) }]),
+      ),
+    );
+  }
+
+  /** A number that is not one may come from any action, and a state is stuck because of all its guards. */
+  #failedCall(visit: Visit): Call {
+    const all = this.#probes.callsOf(visit);
+    const calls = /NaN|stuck/.test(visit.fault?.kind ?? '') ? all : all.slice(-1);
+    return {
+      code: calls.length === 1 ? calls[0]?.code : calls.map(({ code }) => code),
+      reads: calls.flatMap(({ reads }) => reads),
+      spreads: calls.flatMap(({ spreads }) => spreads),
+    };
+  }
+
+  #hasCulprit(visit: Visit, call: Call, sources: readonly Source[], mayBeBranch: boolean): boolean {
+    const culprit = sources.find(
+      (one) => this.#lacksField(visit, call, one) || this.#isAvoided(visit, call, one, mayBeBranch),
+    );
+    const known = this.#culprits.get(faultKey(visit)) ?? new Set();
+    if (culprit && isText(culprit)) this.#culprits.set(faultKey(visit), known.add(culprit.shape));
+    return culprit !== undefined;
+  }
+
+  /** A spread may be meant to supply a field. It is not meant to replace null, or the value that breaks an invariant. */
+  #lacksField(visit: Visit, call: Call, source: Source): boolean {
+    const isSet = (key: string): boolean =>
+      call.reads.some(
+        (read) =>
+          read.key === key && key in read.owner && (read.value === null || !lacksData(visit)),
+      );
+    return extrasFor(source, call, this.#probes, visit)
+      .filter(({ key }) => !isSet(key))
+      .some((shape) => this.#differsWith(visit, shape, [{ kind: shape.kind ?? 'text' }]));
+  }
+
+  /** Whether other data in one place changes the failure. False and null only skip code, so they repair nothing. */
+  #isAvoided(visit: Visit, call: Call, source: Source, mayBeBranch: boolean): boolean {
+    const { shape, choice, step, value } = source;
+    const differs = (choices: readonly Choice[]) => this.#differsWith(visit, shape, choices);
+    const lists = (...lengths: number[]) =>
+      lengths.map((items): Choice => ({ kind: 'list', items }));
+    if (shape === shape.root) return false;
+    // A list that fails with one item too is a tuple.
+    if (Array.isArray(value))
+      return (value.length > 0 || !differs(lists(1))) && differs(lists(2, 3, 4));
+    if (WRONG_TYPE.test(errorMessage(visit.fault?.error)) && differs(OTHER_KINDS)) return true;
+
+    const calls = [call, ...(step === visit ? [] : this.#probes.callsOf(step))];
+    const seen = seenBy(calls).filter((one) => !one.isOdd && typeof one.value === typeof value);
+    if (typeof value === 'number') return !shape.isCounted && differs([...seen, { value: 0 }]);
+    const others = candidatesFor(source, calls, this.#probes, faultText(visit));
+    if (!isText(source))
+      return !mayBeBranch && differs(others.filter(({ prototype }) => prototype));
+    const isBranch = mayBeBranch || (choice !== shape.usual && shape.literals.has(value as string));
+    return differs(isBranch ? seen : others.filter((one) => one.kind ?? one.value));
+  }
+
+  /** The value changes in all steps, so that equal values stay equal. */
+  #differsWith(visit: Visit, shape: Shape, choices: readonly Choice[]): boolean {
+    const steps = pathTo(visit).filter(({ stimulus }) => stimulus.guess?.root === shape.root);
+    return choices.some((choice) => {
+      const varied = replay(
+        this.#parts,
+        visit,
+        steps.map(({ depth }) => ({ depth, shape, choice })),
+      );
+      const other = shape.usual === EXTRA ? settled(this.#parts, varied) : varied;
+      if (!this.#differs(visit, other)) return false;
+      // Another error shows that the machine judges the value, unless the value has only broken earlier code.
+      const reads = (one: Visit) => this.#probes.callsOf(one).flatMap((call) => call.reads).length;
+      return !lacksData(other) || reads(other) > reads(visit) || shape.usual === EXTRA;
+    });
+  }
+
+  /** Whether `other` takes the same transitions, and does not fail as `visit` does. */
+  #differs(visit: Visit, other: Visit): boolean {
+    const message = faultText(visit);
+    // A guard that threw has not chosen a transition yet.
+    const isAlike =
+      message.startsWith('Unable to evaluate guard') ||
+      visit.taken.every((id, at) => other.taken[at] === id);
+    return other.depth === visit.depth && isAlike && faultText(other) !== message;
+  }
+}
+
+const isText = ({ value }: Source): boolean => typeof value === 'string';

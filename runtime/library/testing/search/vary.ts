@@ -1,0 +1,132 @@
+/** Tries other values in one place that a function has read, and keeps those that make the machine read or decide something new. */
+import { candidatesFor, isBasic } from './candidates.ts';
+import type { Finds } from './finds.ts';
+import type { GraphParts } from './graph.ts';
+import { PRIVATE, isDoubtful, type Choice, type Shape } from './invented.ts';
+import type { Call, Source } from './probes.ts';
+import { isFieldName } from './spies.ts';
+import { faultKey, faultText, pathTo, type Visit } from './steps.ts';
+import { differencesOf, isNewIn } from './values.ts';
+import { decisionsOf, extrasFor, lacksData, replay, settled, stimuliOf } from './variants.ts';
+
+export function vary(
+  parts: GraphParts,
+  finds: Finds,
+  visit: Visit,
+  call: Call,
+  source: Source,
+): void {
+  const { probes } = parts;
+  const { shape, step } = source;
+  for (const extra of extrasFor(source, call, probes, visit))
+    addExtra(parts, finds, visit, call, { depth: step.depth, shape: extra });
+  if (shape === shape.root) return;
+
+  const writers = step === visit ? [] : probes.callsOf(step).filter(({ guard }) => !guard);
+  const trials = candidatesFor(source, [call, ...writers], probes, faultText(visit))
+    .map((choice) => trialOf(parts, visit, source, choice))
+    .sort((a, b) => Number(a.isOdd) - Number(b.isOdd));
+  const usual = decisionsOf(visit, probes);
+  const bySize = new Map(trials.map(({ size, outcome }) => [size, outcome]));
+  if (typeof source.value === 'number') bySize.set(source.value, usual);
+  const outcomes = new Set<string>();
+
+  for (const { choice, other, guess, outcome, isOdd, size } of trials) {
+    const isNeeded = finds.isNeeded(other);
+    // A value of another type mostly makes the machine do less, or fail.
+    const isUseless =
+      other.depth < visit.depth ||
+      (isOdd && other.fault !== undefined && !visit.fault) ||
+      (isOdd && (choice.kind ?? choice.value) && !getsFurther(parts, other, visit, call));
+    if (isUseless && !isNeeded) continue;
+
+    const isAtLimit =
+      size !== undefined && [1, -1].some((by) => (bySize.get(size + by) ?? outcome) !== outcome);
+    const isNew = outcome !== usual && isNewIn(outcomes, `${outcome} ${choice.origin === PRIVATE}`);
+    if (outcome !== usual && !isOdd) noteLiteral(parts, source, choice, call);
+    if (!isNew && (isOdd || (!isAtLimit && !isBasic(shape, choice)))) continue;
+
+    finds.keep(other);
+    if (other.fault) continue;
+    if (guess && (!isOdd || isNeeded)) finds.graph.offer(guess, isNeeded);
+    if ((isNew || isAtLimit) && finds.isFirst(call.code, shape, isAtLimit ? size : outcome))
+      finds.telling.push(stimuliOf(visit), stimuliOf(other));
+  }
+}
+
+function trialOf(parts: GraphParts, visit: Visit, { shape, step }: Source, choice: Choice) {
+  const other = replay(parts, visit, [{ depth: step.depth, shape, choice }]);
+  const varied = pathTo(other)[step.depth];
+  const partsIn = (one?: Visit) => one?.parts?.filter((part) => part.shape === shape) ?? [];
+  const copies = new Set([...partsIn(step), ...partsIn(varied)].map(({ value }) => value));
+  const changes = other.fault
+    ? []
+    : differencesOf(visit.state?.context, other.state?.context, copies);
+  const { value, items } = choice;
+  const length = /^1+$/.test(String(value)) ? String(value).length : items;
+  return {
+    choice,
+    other,
+    guess: varied?.stimulus.guess,
+    outcome:
+      other.depth < visit.depth
+        ? other.taken.join()
+        : decisionsOf(other, parts.probes) + changes.join(),
+    isOdd: partsIn(varied).some(isDoubtful),
+    size: typeof value === 'number' ? value : length,
+  };
+}
+
+/** Whether it ends a failure, or reads another field. Converting a value reads its methods and items, which means nothing. */
+function getsFurther({ probes }: GraphParts, other: Visit, visit: Visit, { code }: Call): boolean {
+  const [reads = [], old = []] = [other, visit].map((one) =>
+    probes.callsOf(one).flatMap((call) => call.reads),
+  );
+  const known = new Set(old.map(({ path }) => path.join()));
+  const checksList = probes.constantsOf(code).words.has('isArray');
+  const isField = (key: string) => checksList || (isFieldName(key) && !(key in [0, 0]));
+  return (
+    (visit.fault !== undefined && !other.fault) ||
+    reads.some(({ path, key }) => !known.has(path.join()) && isField(key))
+  );
+}
+
+/** Several constants that each have a branch are taken for all the values of a type. */
+function noteLiteral(
+  { probes }: GraphParts,
+  { shape, choice: current }: Source,
+  choice: Choice,
+  { code }: Call,
+): void {
+  const { value } = choice;
+  if (current.kind !== 'text' || shape.isSized || typeof value !== 'string') return;
+  if (probes.constantsOf(code).values.has(value)) shape.literals.set(value, choice);
+  const usual = shape.literals.values().find(({ origin }) => !origin);
+  if (shape.literals.size > 1 && usual) shape.learn({ usual });
+}
+
+/** A field without which the machine fails becomes a usual one. Any other stays a variant. */
+function addExtra(
+  parts: GraphParts,
+  finds: Finds,
+  visit: Visit,
+  call: Call,
+  place: { depth: number; shape: Shape },
+): void {
+  const { probes } = parts;
+  const { shape } = place;
+  const add = () => replay(parts, visit, [{ ...place, choice: { kind: shape.kind ?? 'text' } }]);
+  let other = add();
+  if (visit.fault && probes.learn(other)) other = settled(parts, add());
+  if (other.depth < visit.depth) return finds.keepIfNeeded(other);
+
+  const isRead = probes
+    .callsOf(other)
+    .some(({ reads }) =>
+      reads.some(({ path, value }) => path[0] === 'context' && probes.isOf(shape, value)),
+    );
+  const isRepaired = lacksData(visit) && faultKey(other) !== faultKey(visit);
+  const isMissing = call.reads.every(({ owner, key }) => key !== shape.key || !(key in owner));
+  if (isRepaired && isMissing) shape.require();
+  if (isRead || isRepaired || finds.isNeeded(other)) finds.keep(other);
+}
