@@ -50,8 +50,8 @@ export interface ModelOptions<TMachine extends AnyStateMachine, Result = boolean
     inputOf: (effect: string) => unknown,
   ) => unknown;
   /**
-   * Called for each guard or action that throws. That step is then not counted as a transition. By
-   * default, exploration throws.
+   * Called for a step that fails in `exploreMachine`, `edgePaths` or `modelTests` with `sut`. That
+   * step is then not counted as a transition. By default, they throw.
    */
   readonly onThrow?: (thrown: ThrownStep) => void;
   /**
@@ -62,7 +62,7 @@ export interface ModelOptions<TMachine extends AnyStateMachine, Result = boolean
   /**
    * Invariants by name, which must hold after the start and after every step. One fails if it
    * returns false or throws, and its step then fails like a step that throws. The cases of
-   * `modelTests` await an asynchronous invariant. The synchronous functions warn that they cannot.
+   * `modelTests` await an asynchronous invariant. The synchronous functions throw for one.
    */
   readonly always?: { readonly [name: string]: (state: SnapshotFrom<TMachine>) => Result };
 }

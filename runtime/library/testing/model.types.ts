@@ -36,7 +36,7 @@ export type StartWith<TMachine extends AnyStateMachine> = readonly EventFrom<TMa
 /** The tests of one machine. */
 export interface ModelTests<Fixture = unknown> {
   readonly cases: readonly ModelTest<Fixture>[];
-  /** The transitions that no sample event triggers, as `state: event`. */
+  /** The transitions that no sample or guess triggers, as `state: event`. */
   readonly uncovered: readonly string[];
   /** For each entry of `uncovered`, why the transition was not taken and what to change. */
   readonly whyUncovered: { readonly [transition: string]: string };
@@ -47,7 +47,7 @@ export interface ModelTests<Fixture = unknown> {
   readonly unhandledRejections: readonly string[];
   /**
    * The names of the cases that the timers rule out for a `sut`, or that `durable` cannot run in a tree.
-   * Usually, another timer on their path fires first.
+   * Usually, another timer on their path fires first, or a guessed value cannot be stored.
    */
   readonly skipped: readonly string[];
   /**

@@ -34,7 +34,7 @@ type TestModel<TMachine extends AnyStateMachine> = Omit<
     readonly outputs?: ByActor<TMachine, NonNullable<AnyModel['outputs']>[string]>;
   };
 
-/** A step that threw or broke an invariant. */
+/** A step that threw, gave `NaN`, got stuck or broke an invariant. */
 export interface MachineFailure {
   readonly state: string;
   readonly event: string;
@@ -62,6 +62,7 @@ export interface MachineTest {
    * crashes the machine, which fails no test, because a supervisor may be meant to handle it.
    */
   readonly unhandledRejections: readonly string[];
+  /** Each distinct failure, with a short path to it. */
   readonly failures: readonly MachineFailure[];
   /**
    * False if the graph is too large or infinite, so that exploration stopped when it found nothing
