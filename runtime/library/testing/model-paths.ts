@@ -15,6 +15,7 @@ import type {
   InputFrom,
   SnapshotFrom,
 } from 'xstate';
+import { temporalTypeOf } from '../../../machines/kernel/temporal.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { synchronous } from '../../../supervisor/callbacks.ts';
 import { activeNodesOf } from '../../../supervisor/xstate/internals.ts';
@@ -135,6 +136,7 @@ export function fieldsOf(
   if (typeof value !== 'object' || value === null) return [[path, value]];
   if (Array.isArray(value) && !hasItems) return [[path, value.length]];
   if (value instanceof Map || value instanceof Set) return [[path, value.size]];
+  if (temporalTypeOf(value)) return [[path, JSON.stringify(value)]];
   if (depth === 0 || 'toJSON' in value) return [[path, 'object']];
   const entries = Object.entries(value);
   const inner = entries.slice(0, NEW.fields);

@@ -67,7 +67,8 @@ export function ownTests(
   for (const warning of findings.warnings) warn(warning);
   // Forced steps check neither invariants nor restores, so they cannot make up for a search that got nowhere.
   const needsRealSteps = !snapshot || durable || model.always !== undefined;
-  const failures = needsRealSteps || passed.length > 0 ? findings.failures : [];
+  // A behaviour file can start the machine with a stand-in, if only invented input keeps it from starting.
+  const failures = findings.failures.filter(({ real }) => real !== undefined || needsRealSteps);
   const transitions = transitionsOf(machine);
   const dead = deadTransitions(machine);
   const whyUncovered = searchCoverage.whyUncovered();

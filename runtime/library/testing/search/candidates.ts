@@ -101,6 +101,9 @@ export function candidatesFor(
       ? numbers.map((one) => ({ ...one, value: String(one.value) }))
       : []),
   ];
+  const indexes = Array.from({ length: Math.min(shape.length ?? 0, 12) }, (_, value) => ({
+    value,
+  }));
   const asList = sizes(MAX.items).map((items): Choice => ({ kind: 'list', items }));
   const asInstance = [
     ...new Set([...constants.flatMap(({ classes }) => [...classes]), Error.prototype]),
@@ -108,7 +111,10 @@ export function candidatesFor(
   const falsy = shape.isStored ? [null, undefined, false] : [false, undefined, null];
   const byKind: Record<typeof kind, [usual: Choice[], deep: readonly Choice[]]> = {
     text: [asText, FORMATS],
-    number: [numbers, [...EXTREMES, ...[-864e5, 0, 864e5].map((by) => ({ value: nowMs + by }))]],
+    number: [
+      [...numbers, ...indexes],
+      [...EXTREMES, ...[-864e5, 0, 864e5].map((by) => ({ value: nowMs + by }))],
+    ],
     boolean: [[{ value: true }], []],
     date: [[], [{ value: new Date(nowMs) }]],
     list: [asList, []],

@@ -9,6 +9,9 @@ import { valueAt } from './values.ts';
 import { WRONG_TYPE, extrasFor, lacksData, replay, settled } from './variants.ts';
 import { EndlessStep } from './watchdog.ts';
 
+/** The methods with which code takes text apart. */
+const PARSERS = ['test', 'exec', 'match', 'matchAll', 'split', 'startsWith', 'endsWith', 'parse'];
+
 /** `likely`: no other data avoids it on this path, but what avoids it on another path counts too. */
 type Verdict = 'own' | 'likely' | 'data';
 
@@ -50,16 +53,17 @@ export class Evidence {
     const missing = kind === 'exception' && lacksData(visit) && this.#probes.nullUsedIn(visit);
     if (missing && !this.#probes.isInvented(missing))
       return this.#judgeNull(visit, { ...call, reads: [missing], spreads: [] });
-    // A spread may never be given such a field.
+    const isThrown = kind === 'exception' && !lacksData(visit);
+    // A spread may never be given such a field, so the machine may be in a state that cannot occur.
     const isExtra = ({ shape, value }: Part) => shape.usual === EXTRA && value !== undefined;
-    if (pathTo(visit).some(({ parts }) => parts?.some(isExtra))) return 'data';
+    const isOwnError = isThrown && !faultText(visit).startsWith('Unable to send');
+    if (!isOwnError && pathTo(visit).some(({ parts }) => parts?.some(isExtra))) return 'data';
 
     const isCrash = kind === 'exception' || kind === 'NaN';
     if (isCrash && visit.stimulus.isInvented && call.reads.some(({ key }) => key === 'type'))
       return 'data';
     const sources = this.#probes.sourcesOf(visit, call);
     // An error that the machine throws itself may be due to a doubtful value only if another value avoids it.
-    const isThrown = kind === 'exception' && !lacksData(visit);
     if (sources.some(isDoubtful) && !isThrown) return 'data';
     if (this.#withoutDoubts(visit).some((other) => this.#differs(visit, other))) return 'data';
     if (!isCrash) return sources.some((one) => this.#lacksField(visit, call, one)) ? 'data' : 'own';
@@ -68,8 +72,11 @@ export class Evidence {
     if (isWrongType && last && this.#probes.isInvented(last)) return 'data';
     if (this.#hasCulprit(visit, call, sources, false)) return 'data';
     // The machine may parse or look up text in a way that no known value satisfies.
+    const { words } = this.#probes.constantsOf(call.code);
+    const isParser =
+      !isThrown || Object(error).name !== 'Error' || PARSERS.some((one) => words.has(one));
     const isParsed = (one: Source) => isText(one) && (one.shape.isKey || one.shape.isSized);
-    return sources.some(isParsed) ? 'data' : 'likely';
+    return isParser && sources.some(isParsed) ? 'data' : 'likely';
   }
 
   /** The function has found null in the context. Invented data may have selected the branch that left it there, which is no excuse. */

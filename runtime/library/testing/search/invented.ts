@@ -60,7 +60,7 @@ export class Shape {
   readonly literals = new Map<string, Choice>();
   kind: Kind | undefined;
   usual: Choice | undefined;
-  /** The items that a list usually has. */
+  /** The items that a list usually has. For a number, those of the list of which it is an index. */
   length: number | undefined;
   /** The machine converts it to text, to look it up, parse it or show it. */
   isKey = false;
@@ -154,7 +154,9 @@ export function kindOf(value: unknown): Kind | undefined {
 export function isDoubtful({ shape, choice, value }: Part): boolean {
   if (choice.isOdd || choice.prototype || choice.calls !== undefined) return true;
   if (choice === shape.usual) return false;
-  if (shape.usual === EXTRA || (shape.usual && choice.kind)) return true;
+  // A usual value that is not built is one of a few.
+  if (shape.usual && !shape.literals.has(value as string)) return true;
+  if (typeof value === 'number' && value >= (shape.length ?? Infinity)) return true;
   const kind = kindOf(value);
   if (shape.kind !== undefined || kind === undefined) return kind !== shape.kind || !kind;
   return kind !== 'text' && (shape.isStored || shape.isKey || Object(value) === value);
@@ -219,7 +221,8 @@ export class Inventor {
     const inner = (other: Shape, at = nth) => this.#value(other, build, part.value, at);
 
     if (choice.kind === 'text') return (part.value = this.#placeholder(shape, nth));
-    if (choice.kind === 'number') return (part.value = ++build.numbers);
+    if (choice.kind === 'number')
+      return (part.value = ++build.numbers % (shape.length ?? Infinity));
     if (choice.kind === 'boolean') return (part.value = true);
     if (choice.kind === 'date') return (part.value = new Date(this.#nowMs + DAY_MS));
     if (choice.kind === undefined) return part.value;

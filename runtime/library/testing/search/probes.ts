@@ -135,6 +135,9 @@ export class Probes {
     if (inventor.version !== version) return;
 
     const reads = this.callsOf(visit).flatMap((call) => call.reads);
+    for (const { owner, key } of reads)
+      if (Array.isArray(owner))
+        inventor.shapeOf(key)?.learn({ kind: 'number', length: Math.max(2, owner.length) });
     const texts = reads.map(({ value }) => value).filter((value) => typeof value === 'string');
     const placeholders = new Set(texts.filter((text) => inventor.shapeOf(text)));
     if (placeholders.size === 0 && !reads.some(({ owner }) => inventor.shapeOf(owner))) return;

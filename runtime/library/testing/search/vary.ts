@@ -2,7 +2,7 @@
 import { candidatesFor, isBasic } from './candidates.ts';
 import type { Finds } from './finds.ts';
 import type { GraphParts } from './graph.ts';
-import { PRIVATE, isDoubtful, type Choice, type Shape } from './invented.ts';
+import { PRIVATE, isDoubtful, kindOf, type Choice, type Shape } from './invented.ts';
 import type { Call, Source } from './probes.ts';
 import { isFieldName } from './spies.ts';
 import { faultKey, faultText, pathTo, type Visit } from './steps.ts';
@@ -23,28 +23,35 @@ export function vary(
   if (shape === shape.root) return;
 
   const writers = step === visit ? [] : probes.callsOf(step).filter(({ guard }) => !guard);
-  const trials = candidatesFor(source, [call, ...writers], probes, faultText(visit))
-    .map((choice) => trialOf(parts, visit, source, choice))
+  const choices = candidatesFor(source, [call, ...writers], probes, faultText(visit));
+  const all = [source.choice, ...choices].map((choice) => trialOf(parts, visit, source, choice));
+  noteLiterals(parts, source, call, all);
+  const trials = all
+    .slice(1)
+    .map((trial) => ({ ...trial, isOdd: trial.values.some(isDoubtful) }))
     .sort((a, b) => Number(a.isOdd) - Number(b.isOdd));
   const usual = decisionsOf(visit, probes);
-  const bySize = new Map(trials.map(({ size, outcome }) => [size, outcome]));
+  const bySize = new Map(all.map(({ size, outcome }) => [size, outcome]));
   if (typeof source.value === 'number') bySize.set(source.value, usual);
   const outcomes = new Set<string>();
 
   for (const { choice, other, guess, outcome, isOdd, size } of trials) {
     const isNeeded = finds.isNeeded(other);
+    const kind = choice.kind ?? kindOf(choice.value);
+    const isOtherKind = (choice.kind ?? choice.value) && (kind !== shape.kind || choice.isOdd);
     // A value of another type mostly makes the machine do less, or fail.
     const isUseless =
       other.depth < visit.depth ||
       (isOdd && other.fault !== undefined && !visit.fault) ||
-      (isOdd && (choice.kind ?? choice.value) && !getsFurther(parts, other, visit, call));
+      (isOdd && isOtherKind && !getsFurther(parts, other, visit, call));
     if (isUseless && !isNeeded) continue;
 
     const isAtLimit =
       size !== undefined && [1, -1].some((by) => (bySize.get(size + by) ?? outcome) !== outcome);
     const isNew = outcome !== usual && isNewIn(outcomes, `${outcome} ${choice.origin === PRIVATE}`);
-    if (outcome !== usual && !isOdd) noteLiteral(parts, source, choice, call);
-    if (!isNew && (isOdd || (!isAtLimit && !isBasic(shape, choice)))) continue;
+    // Text that starts as the context's own value has to change at least once.
+    const isPlain = (!isOdd || choice.kind === 'text') && isBasic(shape, choice);
+    if (!isNew && !isPlain && (isOdd || !isAtLimit)) continue;
 
     finds.keep(other);
     if (other.fault) continue;
@@ -53,6 +60,8 @@ export function vary(
       finds.telling.push(stimuliOf(visit), stimuliOf(other));
   }
 }
+
+type Trial = ReturnType<typeof trialOf>;
 
 function trialOf(parts: GraphParts, visit: Visit, { shape, step }: Source, choice: Choice) {
   const other = replay(parts, visit, [{ depth: step.depth, shape, choice }]);
@@ -72,7 +81,7 @@ function trialOf(parts: GraphParts, visit: Visit, { shape, step }: Source, choic
       other.depth < visit.depth
         ? other.taken.join()
         : decisionsOf(other, parts.probes) + changes.join(),
-    isOdd: partsIn(varied).some(isDoubtful),
+    values: partsIn(varied),
     size: typeof value === 'number' ? value : length,
   };
 }
@@ -92,17 +101,22 @@ function getsFurther({ probes }: GraphParts, other: Visit, visit: Visit, { code 
 }
 
 /** Several constants that each have a branch are taken for all the values of a type. */
-function noteLiteral(
+function noteLiterals(
   { probes }: GraphParts,
-  { shape, choice: current }: Source,
-  choice: Choice,
+  { shape }: Source,
   { code }: Call,
+  trials: readonly Trial[],
 ): void {
-  const { value } = choice;
-  if (current.kind !== 'text' || shape.isSized || typeof value !== 'string') return;
-  if (probes.constantsOf(code).values.has(value)) shape.literals.set(value, choice);
+  const otherwise = trials.find(({ choice }) => choice.kind === 'text')?.outcome;
+  for (const { choice, outcome, other } of otherwise === undefined ? [] : trials) {
+    const { value } = choice;
+    const isConstant =
+      typeof value === 'string' && value && probes.constantsOf(code).values.has(value);
+    if (isConstant && outcome !== otherwise && !faultText(other).includes(value))
+      shape.literals.set(value, choice);
+  }
   const usual = shape.literals.values().find(({ origin }) => !origin);
-  if (shape.literals.size > 1 && usual) shape.learn({ usual });
+  if (shape.literals.size > 1 && usual && !shape.isSized) shape.learn({ usual });
 }
 
 /** A field without which the machine fails becomes a usual one. Any other stays a variant. */
