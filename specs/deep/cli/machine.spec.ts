@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { createMachine } from 'xstate';
@@ -259,9 +259,7 @@ describe('mesh machine test', () => {
     expect(all.map(({ machine }) => machine)).toEqual(Object.keys(MACHINES));
     for (const [name, { load }] of Object.entries(MACHINES)) {
       const view = await coverageView(detailedChartOf(await load()), dir.file('coverage'));
-      // The requester gives up after 4,096 pages, which is beyond its models.
-      const covered = view.total - (name === 'requester' ? 1 : 0);
-      expect(view, name).toMatchObject({ available: true, covered });
+      expect(view, name).toMatchObject({ available: true, covered: view.total });
     }
     const one = JSON.parse((await mesh([...args, 'rollout'], { cwd: dir.path })).stdout);
     expect(one).toMatchObject({ machine: 'rollout', uncovered: [], file: null });
@@ -269,9 +267,11 @@ describe('mesh machine test', () => {
 
   it('fails --all if one machine fails, and still tests the others', async () => {
     using dir = scratch();
+    // A folder is in the place of this machine's coverage file.
+    mkdirSync(dir.file('coverage/requester.json'), { recursive: true });
     const args = ['machine', 'test', '--all', '--min', '100', '--home', dir.path, '--json'];
     const { exitCode, stdout } = await mesh(args, { cwd: dir.path });
-    expect([exitCode, JSON.parse(stdout).error.code]).toEqual([1, 'MESH_ERR_CHART_COVERAGE_LOW']);
+    expect([exitCode, JSON.parse(stdout).error.code]).toEqual([1, 'MESH_ERR_CHART_COVERAGE']);
     expect(existsSync(dir.file('coverage/worker-pool.json'))).toBe(true);
   });
 
