@@ -5,7 +5,7 @@ import type { Call, Probes, Source } from './probes.ts';
 import { WRONG_TYPE } from './variants.ts';
 
 /** Text in the formats that machines often parse or validate. */
-export const FORMATS: readonly Choice[] = [
+const FORMATS: readonly Choice[] = [
   '1',
   'ann@example.com',
   // A machine may pass it to a real client. No host under `.invalid` exists (RFC 6761, section 6.4).
@@ -32,6 +32,8 @@ const BASIC: Partial<Record<Kind, readonly Choice[]>> = {
   text: [{ value: '' }, { kind: 'text' }],
   date: [{ value: new Date(0) }],
 };
+/** Text that equals no other. */
+export const OTHER: Choice = { value: 'other-0' };
 const EXTREMES = [-1, 0.5, 1e6, 1e14].map((value): Choice => ({ value, isOdd: true }));
 const MAX = { texts: 40, numbers: 8, seen: 12, items: 30, length: 2_000 };
 
@@ -66,7 +68,7 @@ export function candidatesFor(
   const expected = [...(failure?.matchAll(/(?<=["'])[\w-]+(?=\\?["'])|(?<![\w-])\d+/g) ?? [])].map(
     ([text]) => [/^\d+$/.test(text) ? Number(text) : text, true] as const,
   );
-  const written = constants.flatMap(({ values }) => [...values]).concat(expected as never);
+  const written = [...expected, ...constants.flatMap(({ values }) => [...values])];
   const texts = written.flatMap(([value, isSpelled]): Choice | [] =>
     typeof value === 'string' && /^.{1,60}$/.test(value)
       ? { value, ...(!isSpelled && { origin: PRIVATE }) }
@@ -83,7 +85,7 @@ export function candidatesFor(
   const numbers = [...limits.slice(0, MAX.numbers), ...seenOf('number')].flatMap((one) =>
     [0, 1, -1]
       .map((by) => Number(one.value) + by)
-      .map((value) => ({ ...one, value, isOdd: value < 0 })),
+      .map((value) => ({ ...one, value, isOdd: value < 0 || !Number.isInteger(value) })),
   );
   const sizes = (max: number): number[] =>
     numbers.map(({ value }) => value).filter((n) => Number.isInteger(n) && n > 0 && n <= max);
@@ -93,6 +95,12 @@ export function candidatesFor(
   const asText = [
     ...texts.slice(0, MAX.texts),
     ...seenOf('text'),
+    OTHER,
+    // The keys of a table in the code are not quoted.
+    ...(isKey && depth !== 'action'
+      ? [...(constants[0]?.words ?? [])].slice(0, MAX.texts)
+      : []
+    ).map((value) => ({ value })),
     ...Object.keys(step.before?.state?.children ?? {})
       .slice(-2)
       .map((value) => ({ value })),
@@ -117,8 +125,8 @@ export function candidatesFor(
     ],
     boolean: [[{ value: true }], []],
     date: [[], [{ value: new Date(nowMs) }]],
-    list: [asList, []],
-    object: [asInstance, seenOf('object')],
+    list: [asList, [3, 4].map((items) => ({ kind: 'list', items }))],
+    object: [asInstance, [...seenOf('object'), ...(shape.fields.size === 0 ? texts : [])]],
     function: [[...shape.callbacks].map((one) => ({ kind: 'function', calls: one })), []],
     unknown: [
       [
@@ -130,6 +138,7 @@ export function candidatesFor(
         { value: '' },
         { value: 0 },
         ...seenOf('object'),
+        { kind: 'object' },
         ...asInstance,
         ...(isKey || isSized ? FORMATS : []),
       ],
@@ -139,6 +148,9 @@ export function candidatesFor(
   const [usual, deep] = byKind[kind];
   const all = [
     ...usual,
+    ...constants.flatMap(({ identities }) =>
+      [...identities].map((value) => ({ value, origin: PRIVATE })),
+    ),
     ...((shape.kind && BASIC[shape.kind]) ?? []),
     ...(shape.usual ? [{ kind: shape.kind ?? 'text' }, shape.usual] : []),
     { value: null },

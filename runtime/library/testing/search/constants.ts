@@ -21,6 +21,8 @@ export interface Constants {
   readonly values: Map<string | number, boolean>;
   /** The prototypes of the classes that it names. */
   readonly classes: Set<object>;
+  /** The symbols and objects that it compares by their identity. */
+  readonly identities: Set<unknown>;
   /** The names in it, of which some are those of fields. */
   readonly words: Set<string>;
   /** Whether it has a loop that data could make endless. */
@@ -67,6 +69,7 @@ interface Mentions {
   readonly words: string[];
   /** The values of the variables that it names. */
   readonly values: unknown[];
+  readonly compared: unknown[];
   readonly mayLoop: boolean;
 }
 
@@ -75,9 +78,9 @@ const mentions = new WeakMap<Code, Mentions>();
 function mentionsOf(code: Code): Mentions {
   const text = Function.prototype.toString.call(code);
   const mayLoop = /\bwhile\s*\(|\bfor\s*\([^{]*;/.test(text);
-  const found: Mentions = { literals: [], words: [], values: [], mayLoop };
+  const found: Mentions = { literals: [], words: [], values: [], compared: [], mayLoop };
   const scopes = text.includes('[native code]') ? [] : scopesOf(code);
-  for (const [, , quoted, number, name] of text.matchAll(TOKEN)) {
+  for (const { 2: quoted, 3: number, 4: name, index } of text.matchAll(TOKEN)) {
     if (quoted ?? number) found.literals.push(quoted ?? Number(number?.replaceAll('_', '')));
     const keys = name?.split(/\??\./) ?? [];
     found.words.push(...keys);
@@ -86,6 +89,9 @@ function mentionsOf(code: Code): Mentions {
       // The `includes` of `LIST.includes` is inherited, so the list is the value.
       for (const key of keys) if (value && Object.hasOwn(value, key)) value = Object(value)[key];
       found.values.push(value);
+      const isCompared = /(?:==|\bcase)\s*$/.test(text.slice(Math.max(0, index - 6), index));
+      if (isCompared && (typeof value === 'symbol' || Object(value) === value))
+        found.compared.push(value);
     } catch {
       // A getter may throw.
     }
@@ -103,6 +109,7 @@ export function constantsOf(root: unknown, { implementations }: AnyStateMachine)
   const found: Constants = {
     values: new Map(),
     classes: new Set(),
+    identities: new Set(),
     words: new Set(),
     mayLoop: false,
   };
@@ -127,6 +134,7 @@ export function constantsOf(root: unknown, { implementations }: AnyStateMachine)
       const own = mentions.get(value as Code) ?? mentionsOf(value as Code);
       mentions.set(value as Code, own);
       found.mayLoop ||= own.mayLoop && depth < 2;
+      for (const other of own.compared) found.identities.add(other);
       for (const word of own.words) found.words.add(word);
       for (const literal of own.literals) found.values.set(literal, literals.add(literal) && true);
       for (const other of own.values) queue.push([other, depth + 1]);

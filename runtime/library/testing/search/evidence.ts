@@ -2,7 +2,15 @@
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { OTHER_KINDS, candidatesFor, seenBy } from './candidates.ts';
 import type { GraphParts } from './graph.ts';
-import { EXTRA, isDoubtful, usualChoice, type Choice, type Part, type Shape } from './invented.ts';
+import {
+  EXTRA,
+  isDoubtful,
+  kindOf,
+  usualChoice,
+  type Choice,
+  type Part,
+  type Shape,
+} from './invented.ts';
 import type { Call, Probes, Source } from './probes.ts';
 import { faultKey, faultText, hasDoubtfulData, pathTo, type Visit } from './steps.ts';
 import { valueAt } from './values.ts';
@@ -63,9 +71,13 @@ export class Evidence {
     if (isCrash && visit.stimulus.isInvented && call.reads.some(({ key }) => key === 'type'))
       return 'data';
     const sources = this.#probes.sourcesOf(visit, call);
-    // An error that the machine throws itself may be due to a doubtful value only if another value avoids it.
-    if (sources.some(isDoubtful) && !isThrown) return 'data';
-    if (this.#withoutDoubts(visit).some((other) => this.#differs(visit, other))) return 'data';
+    if (sources.some(isDoubtful)) return 'data';
+    const others = this.#withoutDoubts(visit);
+    if (others.some((other) => this.#differs(visit, other))) return 'data';
+    const plainer = others.find(
+      (one) => faultKey(one) === faultKey(visit) && doubtsIn(one) < doubtsIn(visit),
+    );
+    if (plainer) return this.#judge(plainer);
     if (!isCrash) return sources.some((one) => this.#lacksField(visit, call, one)) ? 'data' : 'own';
 
     const isWrongType = WRONG_TYPE.test(errorMessage(error));
@@ -132,13 +144,11 @@ export class Evidence {
     return culprit !== undefined;
   }
 
-  /** A spread may be meant to supply a field. It is not meant to replace null, or the value that breaks an invariant. */
+  /** A spread may be meant to supply a field. It is not meant to replace a value that the machine has no trouble using. */
   #lacksField(visit: Visit, call: Call, source: Source): boolean {
     const isSet = (key: string): boolean =>
-      call.reads.some(
-        (read) =>
-          read.key === key && key in read.owner && (read.value === null || !lacksData(visit)),
-      );
+      !lacksData(visit) &&
+      call.reads.some((read) => read.key === key && (read.value ?? null) !== null);
     return extrasFor(source, call, this.#probes, visit)
       .filter(({ key }) => !isSet(key))
       .some((shape) => this.#differsWith(visit, shape, [{ kind: shape.kind ?? 'text' }]));
@@ -158,12 +168,13 @@ export class Evidence {
 
     const calls = [call, ...(step === visit ? [] : this.#probes.callsOf(step))];
     const seen = seenBy(calls).filter((one) => !one.isOdd && typeof one.value === typeof value);
-    if (typeof value === 'number') return !shape.isCounted && differs([...seen, { value: 0 }]);
+    if (shape.kind === 'number') return !shape.isCounted && differs([...seen, { value: 0 }]);
     const others = candidatesFor(source, calls, this.#probes, faultText(visit));
-    if (!isText(source))
+    if (shape.kind !== undefined && shape.kind !== 'text')
       return !mayBeBranch && differs(others.filter(({ prototype }) => prototype));
-    const isBranch = mayBeBranch || (choice !== shape.usual && shape.literals.has(value as string));
-    return differs(isBranch ? seen : others.filter((one) => one.kind ?? one.value));
+    if (mayBeBranch || (choice !== shape.usual && shape.literals.has(value))) return differs(seen);
+    const isOfKind = (one: Choice) => !shape.kind || (one.kind ?? kindOf(one.value)) === 'text';
+    return differs(others.filter((one) => (one.kind ?? one.value) && isOfKind(one)));
   }
 
   /** The value changes in all steps, so that equal values stay equal. */
@@ -173,9 +184,14 @@ export class Evidence {
       const varied = replay(
         this.#parts,
         visit,
-        steps.map(({ depth }) => ({ depth, shape, choice })),
+        steps.flatMap(({ depth }) => [
+          { depth, shape, choice },
+          ...(choice.items ? [{ depth, shape: shape.item, choice: usualChoice(shape.item) }] : []),
+        ]),
       );
       const other = shape.usual === EXTRA ? settled(this.#parts, varied) : varied;
+      // With a field that the spread may have, the machine does not even get here.
+      if (shape.usual === EXTRA && other.depth < visit.depth) return true;
       if (!this.#differs(visit, other)) return false;
       // Another error shows that the machine judges the value, unless the value has only broken earlier code.
       const reads = (one: Visit) => this.#probes.callsOf(one).flatMap((call) => call.reads).length;
@@ -195,3 +211,6 @@ export class Evidence {
 }
 
 const isText = ({ value }: Source): boolean => typeof value === 'string';
+
+const doubtsIn = (visit: Visit): number =>
+  pathTo(visit).flatMap(({ parts = [] }) => parts.filter(isDoubtful)).length;

@@ -94,24 +94,34 @@ export class Feedback {
     const places = new Map(call.reads.map(({ path, value }) => [path.join(), value]));
     const score = isInTheWay
       ? places.size + [...places.values()].filter(Boolean).length
-      : -faultText(visit).length;
-    const isBest =
-      (isInTheWay || (hasFailed && (!visit.before || finds.isNeeded(visit)))) &&
-      score > (this.#best.get(subject) ?? -Infinity);
+      : 1e4 * places.size - faultText(visit).length;
+    const isBlocking = isInTheWay || (hasFailed && (!visit.before || finds.isNeeded(visit)));
+    const isBest = isBlocking && score > (this.#best.get(subject) ?? -Infinity);
     if (isBest) this.#best.set(subject, score);
     const turn = graph.rankOf(subject);
-    const rank = isBest ? 0 : turn + (hasFailed ? 1 : visit.isDoubtful ? 4 : 2);
-    if (rank > RANK_MAX && !isInTheWay) return;
+    const rank = isBest ? 0 : turn + (hasFailed || isInTheWay ? 1 : visit.isDoubtful ? 4 : 2);
+    if (rank > RANK_MAX && !isBlocking) return;
 
     const once = (later: number, work: unknown[], task: () => void): void =>
       graph.schedule(
         rank + later,
         () => finds.isCurrent(visit) && finds.isFirst(course, ...work) && task(),
       );
-    for (const source of sources) {
+    for (const [at, source] of sources.entries()) {
       const { shape } = source;
-      once(0, [shape, shape.kind, shape.usual], () => vary(parts, finds, visit, call, source));
+      once(at / 4, [shape, shape.kind, shape.usual], () => vary(parts, finds, visit, call, source));
     }
+    // Numbers of two types do not mix, so one change alone shows no progress.
+    const counted =
+      hasFailed && faultText(visit).includes('BigInt')
+        ? sources.filter(({ shape }) => shape.isCounted)
+        : [];
+    const big = counted.map(({ shape, step: { depth } }) => ({
+      depth,
+      shape,
+      choice: { value: 1n },
+    }));
+    if (big.length > 1) once(0, ['bigint'], () => finds.keep(replay(parts, visit, big)));
     if (call.guard || hasFailed) once(0, ['chance'], () => this.#varyChance(visit));
     if (!isInTheWay) return;
 

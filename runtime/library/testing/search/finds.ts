@@ -12,6 +12,7 @@ export class Finds {
   readonly #parts: GraphParts;
   readonly #kept = new Map<string, Stimulus[]>();
   readonly #done = new Set<string>();
+  readonly #verdicts = new Map<string, boolean>();
   readonly #ids = new Map<unknown, number>();
 
   constructor(parts: GraphParts) {
@@ -47,6 +48,14 @@ export class Finds {
   /** Whether this is the first call with these values. */
   isFirst(...values: unknown[]): boolean {
     return isNewIn(this.#done, this.keyOf(...values));
+  }
+
+  /** Decides once for these values. */
+  recall(values: readonly unknown[], decide: () => boolean): boolean {
+    const key = this.keyOf(...values);
+    const verdict = this.#verdicts.get(key) ?? decide();
+    this.#verdicts.set(key, verdict);
+    return verdict;
   }
 
   /** A step whose data is out of date leaves its work to its successor in the next round. */

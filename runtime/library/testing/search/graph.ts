@@ -157,25 +157,13 @@ export class Graph {
     const leaves = leavesOf(state).map(({ id }) => id);
     const turn = (group: string) => Math.min(...leaves.map((id) => this.rankOf(`${group} ${id}`)));
     const wanted = [...this.wanted.values()].filter((one) => one.isOpen());
-    const values = wanted.map(({ path }) => valueAt(state.context, path));
-    const counted = wanted.filter(({ path, limit }, at) => {
-      const value = values[at];
-      const count = Array.isArray(value) ? value.length : value;
-      const isNear =
-        typeof count === 'number' && Number.isInteger(count) && count >= 0 && count <= limit + 1;
-      return (
-        isNear &&
-        leaves.filter((id) => isNewIn(this.#seen, `${id} ${path.join()} ${count}`)).length > 0
-      );
-    });
-    if (counted.length > 0) return 1 + turn('counted') / 4;
-    const outlines = values.map((one) =>
-      typeof one === 'string' ? one.replace(/.*-\d+$/, '*') : outlineOf(one, 1),
-    );
-    const isWanted =
-      wanted.length > 0 && isNewIn(this.#seen, `${leaves.join()} ${outlines.join()}`);
-    if (isWanted) return 1 + turn('wanted') / 2;
-    return isNovel && !isDoubtful ? 1 + turn('novel') : 3 + turn('known');
+    const values = wanted.map((one) => `${one.path.join()} ${wantedValue(state, one)}`);
+    const isFirst = (id: string) =>
+      values.filter((one) => isNewIn(this.#seen, `${id} ${one}`)).length > 0;
+    if (leaves.filter(isFirst).length > 0) return 1 + turn('value') / 3;
+    if (wanted.length > 0 && isNewIn(this.#seen, `${leaves.join()} ${values.join()}`))
+      return 2 + turn('combination') / 2;
+    return isNovel && !isDoubtful ? 2 + turn('novel') : 4 + turn('known');
   }
 
   #continue(visit: Visit | undefined, rank: number): void {
@@ -197,4 +185,14 @@ export class Graph {
     this.#unfinished++;
     this.schedule(rank, () => (task(), this.#unfinished--), isDue);
   }
+}
+
+/** What a guard can tell from the value. A counter shows each number up to its limit. */
+function wantedValue(state: AnyMachineSnapshot, { path, limit }: Wanted): string {
+  const value = valueAt(state.context, path);
+  const count = Array.isArray(value) ? value.length : value;
+  if (Number.isInteger(count) && Math.abs(Number(count)) <= limit + 1) return String(count);
+  return typeof value === 'string'
+    ? value.slice(0, 30).replace(/.*-\d+$/, '*')
+    : outlineOf(value, 1);
 }

@@ -57,7 +57,7 @@ export class Shape {
   /** The callbacks that the machine passes to it. */
   readonly callbacks = new Set<string>();
   /** The constants that take the machine on another course than a placeholder does. */
-  readonly literals = new Map<string, Choice>();
+  readonly literals = new Set<unknown>();
   kind: Kind | undefined;
   usual: Choice | undefined;
   /** The items that a list usually has. For a number, those of the list of which it is an index. */
@@ -155,7 +155,17 @@ export function isDoubtful({ shape, choice, value }: Part): boolean {
   if (choice.isOdd || choice.prototype || choice.calls !== undefined) return true;
   if (choice === shape.usual) return false;
   // A usual value that is not built is one of a few.
-  if (shape.usual && !shape.literals.has(value as string)) return true;
+  if (shape.usual && !shape.literals.has(value)) return true;
+  // Several constants that each have a branch are taken for all the values of a type.
+  if (
+    typeof value === 'string' &&
+    shape.literals.size > 1 &&
+    !shape.isSized &&
+    !shape.literals.has(value)
+  )
+    return true;
+  // An input is mostly a configuration, in which a size is not zero.
+  if (shape.root.key === 'input' && (value === 0 || choice.items === 0)) return true;
   if (typeof value === 'number' && value >= (shape.length ?? Infinity)) return true;
   const kind = kindOf(value);
   if (shape.kind !== undefined || kind === undefined) return kind !== shape.kind || !kind;

@@ -97,6 +97,12 @@ export class Probes {
     return (this.#inventor.shapeOf(owner) ?? this.#inventor.shapeOf(key)) !== undefined;
   }
 
+  /** What one of the step's calls would do if it read `value` in place of `old`. That costs one step, however far back `old` comes from. */
+  callWith(visit: Visit, call: Call, old: unknown, value: unknown): Call | undefined {
+    const calls = this.#repeat(visit, (read) => (read.value === old ? value : read.value));
+    return calls[this.callsOf(visit).indexOf(call)];
+  }
+
   /** For a step that has thrown, the read whose null or undefined it has used as the error says. */
   nullUsedIn(visit: Visit): Read | undefined {
     const calls = this.callsOf(visit);
@@ -183,38 +189,45 @@ export class Probes {
           continue;
         }
         if (this.#inventor.shapeOf(value) && add((part) => part.value === value)) continue;
-        const [root, field = ''] = place;
+        const [root] = place;
         const mark = `${step.depth} ${place.join()}`;
         if (root !== 'context' || depth >= WRITERS_MAX || traced.has(mark)) continue;
         if (isPlain(value) || typeof value === 'function') continue;
         traced.add(mark);
-        for (const writer of this.#writersOf(path, field, place.slice(1)).take(WRITERS_MAX))
-          queue.push({ ...writer, depth: depth + 1 });
+        for (const writer of this.#writersOf(path, place.slice(1))) {
+          // A value that was only copied has one source.
+          const copied = writer.reads.filter(
+            (read) => read.value === value && (value ?? null) !== null,
+          );
+          queue.push({ ...writer, ...(copied.length > 0 && { reads: copied }), depth: depth + 1 });
+          if (copied.length > 0) break;
+        }
       }
     }
     return [...found.values()].slice(0, SOURCES_MAX);
   }
 
   /** The calls that may have set a field, the latest first. One that sets it to its old value only names it. */
-  *#writersOf(path: readonly Visit[], field: string, place: readonly string[]) {
+  *#writersOf(path: readonly Visit[], place: readonly string[]) {
+    const [field = ''] = place;
+    let left = WRITERS_MAX;
     for (const step of path) {
       const [old, now] = [step.before?.state?.context, step.state?.context];
       if (old === now && step.state) continue;
-      const isChanged = !Object.is(valueAt(old, place), valueAt(now, place)) && now !== undefined;
-      const calls = this.callsOf(step).filter(({ code }) => {
+      const isChanged =
+        !step.before || (step.state && !Object.is(valueAt(old, place), valueAt(now, place)));
+      for (const { code, reads, spreads } of this.callsOf(step)) {
         const { assignment = code === this.#machine.config.context && code } = Object(code);
-        if (typeof assignment !== 'function') return field in Object(assignment);
-        return isChanged || !step.before || this.constantsOf(code).words.has(field);
-      });
-      const [reads, spreads] = [
-        calls.flatMap((one) => one.reads),
-        calls.flatMap((one) => one.spreads),
-      ];
-      if (
-        calls.length > 0 &&
-        (isChanged || place.length === 1 || spreads.length > 0 || !step.before)
-      )
-        yield { step, reads, spreads };
+        const isNamed =
+          typeof assignment === 'function'
+            ? isChanged || this.constantsOf(code).words.has(field)
+            : field in Object(assignment);
+        if (isNamed && (isChanged || place.length === 1)) {
+          left--;
+          yield { step, reads, spreads };
+        } else if (isNamed || typeof assignment === 'function') yield { step, reads: [], spreads };
+      }
+      if (left <= 0) return;
     }
   }
 
@@ -248,7 +261,7 @@ export class Probes {
       if (!shape || isKnown || !isFieldName(key) || key === '()') return value;
       if (Array.isArray(owner)) {
         const index = Number(key);
-        if (index >= 2 && index < 8 && !shape.length) shape.learn({ length: index + 1 });
+        if (index >= Math.max(2, owner.length) && index < 8) shape.learn({ length: index + 1 });
         return value;
       }
       if (shape === shape.root && (shape.key ? key !== shape.key : key === 'type')) return value;

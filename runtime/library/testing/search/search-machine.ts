@@ -26,10 +26,11 @@ import { follow } from './variants.ts';
  * In units of `StepStore.cost`: all rounds, the work since the last new transition while one is missed or an invariant may
  * break, that work otherwise, and judging failures.
  */
-const WORK = { all: 24_000, idle: 9_000, settled: 2_500, judging: 4_000 };
+const WORK = { all: 13_000, idle: 9_000, settled: 2_500, judging: 4_000 };
+const WORK_PER_TRANSITION = 160;
 const FIRST_WORK = { ...WORK, all: 3_000, idle: 1_000, settled: 0 };
 /** A round that has learned something ends before the tasks of this rank. */
-const RANK_TO_RESTART = 3;
+const RANK_TO_RESTART = 2;
 /** The paths that are examined for one failure. */
 const PATHS_MAX = 3;
 const FIXED_NOW_MS = Date.UTC(2026, 0, 1, 12);
@@ -132,7 +133,10 @@ class Search {
 
   run(coverage?: ModelCoverage): Findings {
     const { machine, steps } = this.#parts;
-    const graph = this.explore(WORK);
+    const graph = this.explore({
+      ...WORK,
+      all: WORK.all + WORK_PER_TRANSITION * this.#live.length,
+    });
     const { covered, states, isComplete } = graph;
     const visits = graph.visits.toSorted((a, b) => a.depth - b.depth);
     for (const visit of visits) if (isIgnored(visit)) markIfStuck(visit, covered);

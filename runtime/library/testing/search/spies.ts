@@ -7,7 +7,7 @@ const USES_MAX = 2_000;
 const PROTOCOL = /^(then|toJSON|\$\$.*|xstate\$.*|__(esModule|v_.*))$/;
 
 export const isFieldName = (key: string): boolean =>
-  !(key in Object.prototype) && !PROTOCOL.test(key);
+  key.length < 60 && !(key in Object.prototype) && !PROTOCOL.test(key);
 
 /** What a call of a method shows. The first row that has the method applies. */
 const METHODS: readonly [has: (key: string) => boolean, facts: Parameters<Shape['learn']>[0]][] = [
@@ -70,7 +70,16 @@ export class Spies {
       // An id is enough for `stopChild`, which reads the `id` of anything else.
       if (key === 'id' && this.#isStopping()) return undefined;
       if (!facts) return this.#field(shape, key);
-      const method = (): unknown => (this.#uncalled.delete(method), shape.learn(facts), spy);
+      const method = (...args: unknown[]): unknown => {
+        this.#uncalled.delete(method);
+        // No text takes callbacks as its first argument, but `result.match({ ok, failed })` does.
+        const isOwn =
+          facts.kind === 'text' &&
+          (isPlain(args[0]) || (typeof args[0] === 'function' && !this.#shapes.has(args[0])));
+        if (isOwn) return Reflect.apply(Object(this.#field(shape, key)), spy, args);
+        shape.learn(facts);
+        return spy;
+      };
       if (isFieldName(key)) this.#uncalled.set(method, () => this.#field(shape, key));
       return method;
     };

@@ -47,7 +47,9 @@ export class StepStore {
     const nowMs = (before?.moment.nowMs ?? this.#nowMs) + (chance && 10 ** (chance % 11));
     const visit = newVisit(before, stimulus, event, { nowMs, seed: depth + 1000 * chance });
     visit.parts = parts;
-    visit.isDoubtful = before?.isDoubtful === true || parts?.some(isDoubtful);
+    visit.isDoubtful =
+      before?.isDoubtful === true ||
+      parts?.some((part) => guess?.choices.has(part.shape) && isDoubtful(part));
     this.#taken.set(before, taken.set(stimulus, visit));
 
     const endless = this.#endless.size > 0 ? this.#endless.get(keyOf(event)) : undefined;

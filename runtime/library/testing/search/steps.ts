@@ -9,8 +9,6 @@ import { takeStep, type StepOptions, type TakenStep } from '../take-step.ts';
 import { PRIVATE, isDoubtful, type Guess, type Part } from './invented.ts';
 import { EndlessStep } from './watchdog.ts';
 
-export { INIT } from '../take-step.ts';
-
 /** What is sent to the machine. The start is an `xstate.init` event with the input. */
 export interface Stimulus {
   readonly event: AnyEventObject;
@@ -30,7 +28,7 @@ export interface Visit {
   readonly event: AnyEventObject;
   /** The invented values in `event`. */
   parts?: readonly Part[] | undefined;
-  /** Whether the path has an invented value that its type may rule out, such as null or a negative number. */
+  /** Whether the search has changed a value on the path to one that its type may rule out. */
   isDoubtful?: boolean | undefined;
   readonly moment: Moment;
   readonly depth: number;
@@ -75,7 +73,8 @@ export const isIgnored = ({ before, taken }: Visit): boolean =>
 
 /** The message of a failure, without the event that XState quotes in some. */
 export const faultText = ({ fault }: Visit): string =>
-  fault ? errorMessage(fault.error).replace(/\{"type":.*\}/, '') : '';
+  // An invented error may have any message, and the machine may throw it.
+  fault ? [errorMessage(fault.error)].join().replace(/\{"type":.*\}/, '') : '';
 
 /** Failures with the same key count as one. */
 export const faultKey = (visit: Visit): string =>
@@ -85,7 +84,7 @@ export const faultKey = (visit: Visit): string =>
         .replace(/[\w$]+-\d+/g, '')}`
     : '';
 
-/** Like `isDoubtful`, with all that has been learned since the step was taken. */
+/** Whether the path has an invented value that its type may rule out, such as null or a negative number. */
 export const hasDoubtfulData = (visit: Visit): boolean =>
   pathTo(visit).some(({ parts }) => parts?.some(isDoubtful));
 

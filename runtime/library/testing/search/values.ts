@@ -23,7 +23,7 @@ export function differencesOf(
   now: unknown,
   copies: ReadonlySet<unknown>,
   path = '',
-): string[] {
+): [place: string, value: string][] {
   if (Object.is(old, now) || (copies.has(old) && copies.has(now))) return [];
   if (typeof old === 'number' && typeof now === 'number') return [];
   if (typeof old === 'string' && typeof now === 'string') {
@@ -33,13 +33,13 @@ export function differencesOf(
         .some(
           (one) => typeof one === 'string' && one && text.toLowerCase().includes(one.toLowerCase()),
         );
-    return has(old) ? [] : [`${path}=${has(now) ? 'text' : now.slice(0, 20)}`];
+    return has(old) ? [] : [[path, has(now) ? 'text' : now.slice(0, 20)]];
   }
   const isData = [old, now].every((one) => isPlain(one) || Array.isArray(one));
   if (!isData)
     return typeof old === typeof now && Object(old) === old && now
       ? []
-      : [`${path}=${outlineOf(now, 0)}`];
+      : [[path, outlineOf(now, 0)]];
   if (path.split('.').length > 4) return [];
   const keys = new Set([...Object.keys(old as object), ...Object.keys(now as object)]);
   return [...keys]

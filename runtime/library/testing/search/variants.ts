@@ -9,7 +9,7 @@ import { faultKey, isIgnored, pathTo, type Stimulus, type Visit } from './steps.
 const EXTRAS_MAX = 25;
 const LESSONS_MAX = 40;
 /** XState replaces the error of a guard, and keeps only its message. */
-export const NULL_ACCESS =
+const NULL_ACCESS =
   /Cannot (read|set|destructure) propert|Cannot convert undefined|Cannot use 'in'/;
 export const WRONG_TYPE = /is not (a function|iterable)|BigInt/;
 
@@ -97,10 +97,17 @@ export function extrasFor({ shape }: Source, call: Call, probes: Probes, visit: 
     .filter(({ usual }) => usual === EXTRA);
 }
 
-/** What a call read and returned, without the values. */
-export const courseOf = ({ reads, result }: Call): string =>
-  `${result} ${[...new Set(reads.map(({ path }) => path.join('.').replace(/\.\d+|\.[^.]*-\d+/g, '.#')))].join()}`;
+/** What a call read and returned, without the values. It hides indexes, and the keys that are invented or `key`. */
+export function courseOf({ reads, result }: Call, key?: unknown): string {
+  const isData = (one: string) => one === key || /(^|-)\d+$/.test(one);
+  const paths = reads.map(({ path }) =>
+    path.map((one, at) => (at > 1 && isData(one) ? '#' : one)).join('.'),
+  );
+  return `${result} ${[...new Set(paths)].join()}`;
+}
 
 /** What a step read and decided. */
-export const decisionsOf = (visit: Visit, probes: Probes): string =>
-  `${visit.taken.join()} ${faultKey(visit)} ${visit.effects} ${probes.callsOf(visit).map(courseOf).join(';')}`;
+export function decisionsOf(visit: Visit, probes: Probes, key: unknown): string {
+  const courses = probes.callsOf(visit).map((call) => courseOf(call, key));
+  return `${visit.taken.join()} ${faultKey(visit)} ${visit.effects} ${courses.join(';')}`;
+}

@@ -1,13 +1,21 @@
 /** Tries other values in one place that a function has read, and keeps those that make the machine read or decide something new. */
-import { candidatesFor, isBasic } from './candidates.ts';
+import { OTHER, candidatesFor, isBasic } from './candidates.ts';
 import type { Finds } from './finds.ts';
 import type { GraphParts } from './graph.ts';
 import { PRIVATE, isDoubtful, kindOf, type Choice, type Shape } from './invented.ts';
 import type { Call, Source } from './probes.ts';
 import { isFieldName } from './spies.ts';
 import { faultKey, faultText, pathTo, type Visit } from './steps.ts';
-import { differencesOf, isNewIn } from './values.ts';
-import { decisionsOf, extrasFor, lacksData, replay, settled, stimuliOf } from './variants.ts';
+import { differencesOf, isNewIn, outlineOf } from './values.ts';
+import {
+  courseOf,
+  decisionsOf,
+  extrasFor,
+  lacksData,
+  replay,
+  settled,
+  stimuliOf,
+} from './variants.ts';
 
 export function vary(
   parts: GraphParts,
@@ -22,15 +30,26 @@ export function vary(
     addExtra(parts, finds, visit, call, { depth: step.depth, shape: extra });
   if (shape === shape.root) return;
 
-  const writers = step === visit ? [] : probes.callsOf(step).filter(({ guard }) => !guard);
-  const choices = candidatesFor(source, [call, ...writers], probes, faultText(visit));
-  const all = [source.choice, ...choices].map((choice) => trialOf(parts, visit, source, choice));
+  // The other guards of the step may compare the same value, and an earlier action has stored it.
+  const writers = probes
+    .callsOf(step)
+    .filter(({ guard }) => (step === visit ? guard && call.guard : !guard));
+  const choices = candidatesFor(source, [call, ...writers], probes, faultText(visit)).filter(
+    (choice) => mayMatter(parts, finds, visit, call, source, choice),
+  );
+  // Whatever changes although the value stays the same comes from outside the machine.
+  const noise = new Set(
+    trialOf(parts, visit, source, source.choice).changes.map(([place]) => place),
+  );
+  const all = [source.choice, ...choices].map((choice) =>
+    trialOf(parts, visit, source, choice, noise),
+  );
   noteLiterals(parts, source, call, all);
   const trials = all
     .slice(1)
     .map((trial) => ({ ...trial, isOdd: trial.values.some(isDoubtful) }))
     .sort((a, b) => Number(a.isOdd) - Number(b.isOdd));
-  const usual = decisionsOf(visit, probes);
+  const usual = decisionsOf(visit, probes, source.value);
   const bySize = new Map(all.map(({ size, outcome }) => [size, outcome]));
   if (typeof source.value === 'number') bySize.set(source.value, usual);
   const outcomes = new Set<string>();
@@ -44,7 +63,8 @@ export function vary(
       other.depth < visit.depth ||
       (isOdd && other.fault !== undefined && !visit.fault) ||
       (isOdd && isOtherKind && !getsFurther(parts, other, visit, call));
-    if (isUseless && !isNeeded) continue;
+    // A step that fails anyway is needed only if it gets further.
+    if (isUseless && (!isNeeded || (visit.fault && other.fault))) continue;
 
     const isAtLimit =
       size !== undefined && [1, -1].some((by) => (bySize.get(size + by) ?? outcome) !== outcome);
@@ -61,28 +81,70 @@ export function vary(
   }
 }
 
+/** A guard often stands in many states, far from the step that has its data, and most values mean nothing to it. */
+function mayMatter(
+  { probes }: GraphParts,
+  finds: Finds,
+  visit: Visit,
+  call: Call,
+  { shape, value: old }: Source,
+  choice: Choice,
+): boolean {
+  const { value } = choice;
+  const isRead = typeof old === 'string' && call.reads.some((read) => read.value === old);
+  if (
+    !call.guard ||
+    visit.fault ||
+    !isRead ||
+    choice.kind ||
+    value === OTHER.value ||
+    sizeOf(choice) !== undefined
+  )
+    return true;
+  const course = courseOf(call, old);
+  return finds.recall(
+    [call.code, course, String(call.reads.map((read) => outlineOf(read.value, 0))), shape, value],
+    () => {
+      const other = probes.callWith(visit, call, old, value);
+      return !other || courseOf(other, value) !== course;
+    },
+  );
+}
+
+const sizeOf = ({ value, items }: Choice): number | undefined =>
+  typeof value === 'number'
+    ? value
+    : typeof value === 'string' && /^1+$/.test(value)
+      ? value.length
+      : items;
+
 type Trial = ReturnType<typeof trialOf>;
 
-function trialOf(parts: GraphParts, visit: Visit, { shape, step }: Source, choice: Choice) {
+function trialOf(
+  parts: GraphParts,
+  visit: Visit,
+  { shape, step }: Source,
+  choice: Choice,
+  noise?: ReadonlySet<string>,
+) {
   const other = replay(parts, visit, [{ depth: step.depth, shape, choice }]);
   const varied = pathTo(other)[step.depth];
   const partsIn = (one?: Visit) => one?.parts?.filter((part) => part.shape === shape) ?? [];
   const copies = new Set([...partsIn(step), ...partsIn(varied)].map(({ value }) => value));
-  const changes = other.fault
-    ? []
-    : differencesOf(visit.state?.context, other.state?.context, copies);
-  const { value, items } = choice;
-  const length = /^1+$/.test(String(value)) ? String(value).length : items;
+  const changes = differencesOf(visit.state?.context, other.state?.context, copies).filter(
+    ([place]) => !other.fault && !noise?.has(place),
+  );
+  const isWhole = other.depth === visit.depth;
   return {
     choice,
     other,
+    changes,
     guess: varied?.stimulus.guess,
-    outcome:
-      other.depth < visit.depth
-        ? other.taken.join()
-        : decisionsOf(other, parts.probes) + changes.join(),
+    outcome: isWhole
+      ? decisionsOf(other, parts.probes, choice.value) + changes.join()
+      : other.taken.join(),
     values: partsIn(varied),
-    size: typeof value === 'number' ? value : length,
+    size: sizeOf(choice),
   };
 }
 
@@ -100,23 +162,25 @@ function getsFurther({ probes }: GraphParts, other: Visit, visit: Visit, { code 
   );
 }
 
-/** Several constants that each have a branch are taken for all the values of a type. */
+/** Notes the constants that have a branch of their own. */
 function noteLiterals(
   { probes }: GraphParts,
   { shape }: Source,
   { code }: Call,
   trials: readonly Trial[],
 ): void {
-  const otherwise = trials.find(({ choice }) => choice.kind === 'text')?.outcome;
-  for (const { choice, outcome, other } of otherwise === undefined ? [] : trials) {
-    const { value } = choice;
-    const isConstant =
-      typeof value === 'string' && value && probes.constantsOf(code).values.has(value);
-    if (isConstant && outcome !== otherwise && !faultText(other).includes(value))
-      shape.literals.set(value, choice);
+  const otherwise = trials.find(({ choice }) => choice === OTHER);
+  const { values, words } = probes.constantsOf(code);
+  for (const {
+    choice: { value },
+    outcome,
+    other,
+  } of trials) {
+    const isConstant = value !== '' && (values.has(value as string) || words.has(value as string));
+    const isChosen =
+      otherwise && outcome !== otherwise.outcome && !(other.fault && otherwise.other.fault);
+    if (isConstant && isChosen) shape.literals.add(value);
   }
-  const usual = shape.literals.values().find(({ origin }) => !origin);
-  if (shape.literals.size > 1 && usual && !shape.isSized) shape.learn({ usual });
 }
 
 /** A field without which the machine fails becomes a usual one. Any other stays a variant. */

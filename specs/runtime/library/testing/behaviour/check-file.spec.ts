@@ -238,7 +238,7 @@ describe('modelTests with a behaviour file', () => {
     expect(await compare(loaded(Date.now(), () => 1))).toHaveLength(1);
   });
 
-  const boxFor = (size) => ({ small: { litres: 5 } })[size];
+  const boxFor = (code) => (isLocked({ code }) ? { litres: 5 } : undefined);
   const using = { always: { guard: ({ context }) => context.value.tool.length > 0, target: 'a' } };
 
   it.each([
