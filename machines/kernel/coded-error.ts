@@ -164,4 +164,6 @@ export const KERNEL_ERRORS = {
 
 /** The message of an error, or the text of any other thrown value. */
 export const errorMessage = (thrown: unknown): string =>
-  thrown instanceof Error ? thrown.message : thrownText(thrown);
+  thrown instanceof Error && typeof thrown.message === 'string'
+    ? thrown.message
+    : thrownText(thrown);

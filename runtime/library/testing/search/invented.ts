@@ -156,14 +156,11 @@ export function isDoubtful({ shape, choice, value }: Part): boolean {
   if (choice === shape.usual) return false;
   // A usual value that is not built is one of a few.
   if (shape.usual && !shape.literals.has(value)) return true;
-  // Several constants that each have a branch are taken for all the values of a type.
-  if (
-    typeof value === 'string' &&
-    shape.literals.size > 1 &&
-    !shape.isSized &&
-    !shape.literals.has(value)
-  )
-    return true;
+  // Several constants that each have a branch are taken for all the values of a type. One shows the type.
+  const [literal, second] = shape.isSized || shape.isCounted ? [] : shape.literals;
+  if (literal !== undefined && !shape.literals.has(value))
+    if (second !== undefined || (choice.value !== undefined && typeof value !== typeof literal))
+      return true;
   // An input is mostly a configuration, in which a size is not zero.
   if (shape.root.key === 'input' && (value === 0 || choice.items === 0)) return true;
   if (typeof value === 'number' && value >= (shape.length ?? Infinity)) return true;

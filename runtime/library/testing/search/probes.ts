@@ -252,13 +252,21 @@ export class Probes {
 
   #spyOn(visit: Visit, placeholders: ReadonlySet<unknown>): Call[] {
     const spies = new Spies(() => Object(this.#running.at(-1)?.code).type === 'xstate.stopChild');
+    // A value that is only tried as a key names no field.
+    const varied = new Set(
+      pathTo(visit).flatMap(({ parts = [], stimulus: { guess } }) =>
+        parts.flatMap(({ shape, value }) =>
+          shape.isKey && guess?.choices.has(shape) ? String(value) : [],
+        ),
+      ),
+    );
     const see = ({ owner, key, value }: Read): unknown => {
       const inner = placeholders.has(value) && this.#inventor.shapeOf(value);
       if (inner) return spies.of(inner);
       const shape = this.#inventor.shapeOf(owner);
       const isKnown =
         shape?.fields.has(key) && (shape.fields.get(key)?.usual !== EXTRA || key in owner);
-      if (!shape || isKnown || !isFieldName(key) || key === '()') return value;
+      if (!shape || isKnown || varied.has(key) || !isFieldName(key) || key === '()') return value;
       if (Array.isArray(owner)) {
         const index = Number(key);
         if (index >= Math.max(2, owner.length) && index < 8) shape.learn({ length: index + 1 });

@@ -119,12 +119,11 @@ class Search {
           : steps.cost + work.settled;
       graph.run((rank) => {
         if (isOutOfDate() && (rank >= RANK_TO_RESTART || steps.cost > until)) return false;
-        const isOpen = graph.covered.size < this.#live.length || model.always;
-        const idle = steps.cost - graph.progressAt;
+        // Work on a transition that is within reach always goes on, and work on new values while it finds some.
+        const isOpen = graph.covered.size < this.#live.length || model.always || rank < 3;
+        const patience = rank === 0 ? Infinity : isOpen ? work.idle : work.settled;
         return (
-          graph.isExhaustive ||
-          (steps.cost < until &&
-            idle < (isOpen ? work.idle : work.settled + (rank < 3 ? work.idle : 0)))
+          graph.isExhaustive || (steps.cost < until && steps.cost - graph.progressAt < patience)
         );
       });
       if (!isLearning || !isOutOfDate()) return graph.finish();

@@ -87,7 +87,7 @@ export class Spies {
     const spy: object = new Proxy(() => {}, {
       get,
       has: (_, key) => typeof key === 'string' && isFieldName(key) && !!this.#field(shape, key),
-      set: () => true,
+      set: () => (shape.learn({ kind: 'object' }), true),
       ownKeys: () => (shape.learn({ kind: 'object', isSpread: true }), []),
       apply: (_, __, args: unknown[]) => {
         const [first] = args;

@@ -73,8 +73,7 @@ export const isIgnored = ({ before, taken }: Visit): boolean =>
 
 /** The message of a failure, without the event that XState quotes in some. */
 export const faultText = ({ fault }: Visit): string =>
-  // An invented error may have any message, and the machine may throw it.
-  fault ? [errorMessage(fault.error)].join().replace(/\{"type":.*\}/, '') : '';
+  fault ? errorMessage(fault.error).replace(/\{"type":.*\}/, '') : '';
 
 /** Failures with the same key count as one. */
 export const faultKey = (visit: Visit): string =>

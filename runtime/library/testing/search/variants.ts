@@ -11,7 +11,7 @@ const LESSONS_MAX = 40;
 /** XState replaces the error of a guard, and keeps only its message. */
 const NULL_ACCESS =
   /Cannot (read|set|destructure) propert|Cannot convert undefined|Cannot use 'in'/;
-export const WRONG_TYPE = /is not (a function|iterable)|BigInt/;
+export const WRONG_TYPE = /is not (a function|iterable)|Cannot create property|BigInt/;
 
 /** Whether the step has failed as it does for a value that is missing or has another type. */
 export const lacksData = ({ fault }: Visit): boolean =>
