@@ -19,7 +19,7 @@ import { warn } from './printable.ts';
 import { unhandledRejections } from './rejections.ts';
 import { durableCases } from './restore-paths.ts';
 import { searchMachine, withOpenGuards, type Findings } from './search/search-machine.ts';
-import { pathTo, type Visit } from './search/steps.ts';
+import { hasDoubtfulData, pathTo, type Visit } from './search/steps.ts';
 import { deadTransitions, transitionsOf } from './uncovered.ts';
 
 /** A schema that is stricter than the machine's own actions would stop its next release. */
@@ -77,7 +77,10 @@ export function ownTests(
   const cases: ModelTest[] = [];
   const restores = durable ? durableCases(machine, { id: model.id, errors, warnings }) : undefined;
   const testOf = (name: string, visits: readonly Visit[], failure?: Error): ModelTest => {
-    const restore = failure ? undefined : restores?.caseOf(name, visits);
+    const plausible = restores ? visits.filter((visit) => !hasDoubtfulData(visit)) : [];
+    const restore = failure
+      ? undefined
+      : restores?.caseOf(name, plausible.length > 0 ? plausible : visits);
     const run = async (): Promise<void> => {
       if (failure) throw failure;
       const [late] = await findings.lateFailures(visits);

@@ -74,11 +74,8 @@ export function candidatesFor(
       ? { value, ...(!isSpelled && { origin: PRIVATE }) }
       : [],
   );
-  // A number that the machine computes with is a limit. One that it only compares for equality may be a PIN.
   const limits = written.flatMap(([value, isSpelled]): Choice | [] =>
-    typeof value === 'number'
-      ? { value, ...(!isSpelled && !shape.isCounted && { origin: PRIVATE }) }
-      : [],
+    typeof value === 'number' ? { value, ...(!isSpelled && { origin: PRIVATE }) } : [],
   );
   const seen = seenBy(calls);
   const seenOf = (kind: Kind) => seen.filter(({ value }) => kindOf(value) === kind);

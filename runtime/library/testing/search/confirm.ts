@@ -6,11 +6,12 @@ import { isPromiseLogic } from '../explore/stubs.ts';
 import { failureOf } from '../failure-text.ts';
 import { awaitInvariants, hasAsyncInvariant } from '../invariants.ts';
 import { eventName, stateName } from '../model-paths.ts';
+import { withPinnedImports } from '../pinned.ts';
 import { isTimeout } from '../replay/real-run.ts';
 import { Replay, doubtWarning, type Verdict } from '../replay/replay.ts';
 import type { Evidence } from './evidence.ts';
 import type { GraphParts } from './graph.ts';
-import { faultKey, firstOfEach, hasDoubtfulData, isIgnored, pathTo, type Visit } from './steps.ts';
+import { faultKey, firstOfEach, isIgnored, pathTo, type Visit } from './steps.ts';
 
 /** The paths of one broken asynchronous invariant that are replayed to find one that can happen. */
 const REPLAYS_MAX = 20;
@@ -94,7 +95,12 @@ export class Confirmation {
     const failureIn = async (visit: Visit): Promise<Visit[]> => {
       const errors = await Promise.all(pathTo(visit).map((one) => this.#verdictOn(one)));
       const error = errors.pop();
-      if (!error || errors.some(Boolean) || hasDoubtfulData(visit)) return [];
+      if (
+        !error ||
+        errors.some(Boolean) ||
+        !withPinnedImports(() => this.#evidence.isTrusted(visit))
+      )
+        return [];
       return [{ ...visit, fault: { kind: 'invariant', error } }];
     };
     const suspects = (await Promise.all(steps.map(failureIn))).flat();

@@ -89,6 +89,10 @@ function mentionsOf(code: Code): Mentions {
       // The `includes` of `LIST.includes` is inherited, so the list is the value.
       for (const key of keys) if (value && Object.hasOwn(value, key)) value = Object(value)[key];
       found.values.push(value);
+      // A number beside `<` or `>` is a limit. Any other may be a PIN.
+      const around = `${text.slice(Math.max(0, index - 4), index)}\0${text.slice(index + (name?.length ?? 0)).slice(0, 3)}`;
+      if (typeof value === 'number' && /(?<!=)[<>]=?\s*\0|\0\s*[<>]/.test(around))
+        found.literals.push(value);
       const isCompared = /(?:==|\bcase)\s*$/.test(text.slice(Math.max(0, index - 6), index));
       if (isCompared && (typeof value === 'symbol' || Object(value) === value))
         found.compared.push(value);
@@ -122,7 +126,7 @@ export function constantsOf(root: unknown, { implementations }: AnyStateMachine)
     seen.add(value);
     if (depth === 0 && named.has(value)) queue.push([named.get(value), 0]);
     else if (typeof value === 'string' || Number.isFinite(value))
-      found.values.set(value as string | number, false);
+      found.values.set(value as string | number, depth === 0 && !!literals.add(value));
     else if (Object(value) !== value || 'transition' in (value as object)) continue;
     // XState keeps the parts of its own guards and actions in their fields.
     else if (typeof value === 'function' && !('resolve' in value) && !('check' in value)) {

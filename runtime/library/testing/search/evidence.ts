@@ -20,6 +20,9 @@ import { EndlessStep } from './watchdog.ts';
 /** The methods with which code takes text apart. */
 const PARSERS = ['test', 'exec', 'match', 'matchAll', 'split', 'startsWith', 'endsWith', 'parse'];
 
+/** Errors that no value causes. */
+const WRONG_CODE = /constant variable|not extensible|read only|before initialization/;
+
 /** `likely`: no other data avoids it on this path, but what avoids it on another path counts too. */
 type Verdict = 'own' | 'likely' | 'data';
 
@@ -47,48 +50,77 @@ export class Evidence {
     );
   }
 
+  /** For a step that has broken an asynchronous invariant, which no variant can await. */
+  isTrusted(visit: Visit): boolean {
+    const reads = this.#probes
+      .callsOf(visit)
+      .flatMap((call) => (call.isInvariant ? call.reads : []));
+    return (
+      !hasDoubtfulData(visit) ||
+      (!this.#probes.sourcesOf(visit, { reads, spreads: [] }).some(isDoubtful) &&
+        this.#withoutDoubts(visit).every(
+          (other) => other.depth < visit.depth || other.taken.join() !== visit.taken.join(),
+        ))
+    );
+  }
+
   #judge(visit: Visit): Verdict {
     const { kind, error } = visit.fault ?? {};
-    if (kind === 'exception' && visit.missingActor !== undefined) return 'data';
-    if (this.#parts.model.guess === false || errorMessage(error).endsWith(' is not defined'))
+    const missing = kind === 'exception' && lacksData(visit) && this.#probes.nullUsedIn(visit);
+    // The lookup of another actor gives undefined here.
+    if (kind === 'exception' && visit.missingActor !== undefined && Object(missing).value !== null)
+      return 'data';
+    if (this.#parts.model.guess === false || faultText(visit).endsWith(' is not defined'))
       return visit.stimulus.isInvented ? 'data' : 'own';
     if (error instanceof EndlessStep) return hasDoubtfulData(visit) ? 'data' : 'own';
     if (kind !== 'stuck' && faultKey(settled(this.#parts, visit)) !== faultKey(visit))
       return 'data';
 
     const call = this.#failedCall(visit);
-    const last = call.reads.at(-1);
-    const missing = kind === 'exception' && lacksData(visit) && this.#probes.nullUsedIn(visit);
     if (missing && !this.#probes.isInvented(missing))
       return this.#judgeNull(visit, { ...call, reads: [missing], spreads: [] });
-    const isThrown = kind === 'exception' && !lacksData(visit);
+
     // A spread may never be given such a field, so the machine may be in a state that cannot occur.
     const isExtra = ({ shape, value }: Part) => shape.usual === EXTRA && value !== undefined;
-    const isOwnError = isThrown && !faultText(visit).startsWith('Unable to send');
+    const isOwnError =
+      kind === 'exception' && !lacksData(visit) && !faultText(visit).startsWith('Unable to send');
     if (!isOwnError && pathTo(visit).some(({ parts }) => parts?.some(isExtra))) return 'data';
 
-    const isCrash = kind === 'exception' || kind === 'NaN';
-    if (isCrash && visit.stimulus.isInvented && call.reads.some(({ key }) => key === 'type'))
-      return 'data';
     const sources = this.#probes.sourcesOf(visit, call);
-    if (sources.some(isDoubtful)) return 'data';
     const others = this.#withoutDoubts(visit);
-    if (others.some((other) => this.#differs(visit, other))) return 'data';
+    if (sources.some(isDoubtful) || others.some((one) => this.#differs(visit, one))) return 'data';
     const plainer = others.find(
       (one) => faultKey(one) === faultKey(visit) && doubtsIn(one) < doubtsIn(visit),
     );
     if (plainer) return this.#judge(plainer);
-    if (!isCrash) return sources.some((one) => this.#lacksField(visit, call, one)) ? 'data' : 'own';
+    if (kind === 'exception' || kind === 'NaN') return this.#judgeCrash(visit, call, sources);
 
-    const isWrongType = WRONG_TYPE.test(errorMessage(error));
-    if (isWrongType && last && this.#probes.isInvented(last)) return 'data';
+    // Other data that keeps an invariant would hide that it can be broken, so only the type may change.
+    const types = kind === 'invariant' ? OTHER_KINDS.slice(1, 5) : [];
+    const isAtFault = (one: Source): boolean =>
+      this.#lacksField(visit, call, one) ||
+      (one.shape.kind === undefined && isText(one) && this.#differsWith(visit, one.shape, types));
+    return sources.some(isAtFault) ? 'data' : 'own';
+  }
+
+  #judgeCrash(visit: Visit, call: Call, sources: readonly Source[]): Verdict {
+    const text = faultText(visit);
+    if (visit.stimulus.isInvented && call.reads.some(({ key }) => key === 'type')) return 'data';
+    const [, method] = /([\w$]+) is not a function/.exec(text) ?? [];
+    const used = call.reads.findLast(({ key }) => method === undefined || key === method);
+    if (WRONG_TYPE.test(text) && used && this.#probes.isInvented(used)) return 'data';
     if (this.#hasCulprit(visit, call, sources, false)) return 'data';
+
     // The machine may parse or look up text in a way that no known value satisfies.
     const { words } = this.#probes.constantsOf(call.code);
-    const isParser =
-      !isThrown || Object(error).name !== 'Error' || PARSERS.some((one) => words.has(one));
-    const isParsed = (one: Source) => isText(one) && (one.shape.isKey || one.shape.isSized);
-    return isParser && sources.some(isParsed) ? 'data' : 'likely';
+    const takesApart = PARSERS.some((one) => words.has(one));
+    const isRefused = Object(visit.fault?.error).name !== 'Error' || lacksData(visit);
+    const isParsed = (one: Source): boolean =>
+      isText(one) &&
+      (takesApart ? one.shape.isKey || one.shape.isSized : one.shape.isKey && isRefused);
+    return !WRONG_TYPE.test(text) && !WRONG_CODE.test(text) && sources.some(isParsed)
+      ? 'data'
+      : 'likely';
   }
 
   /** The function has found null in the context. Invented data may have selected the branch that left it there, which is no excuse. */
@@ -168,7 +200,9 @@ export class Evidence {
 
     const calls = [call, ...(step === visit ? [] : this.#probes.callsOf(step))];
     const seen = seenBy(calls).filter((one) => !one.isOdd && typeof one.value === typeof value);
-    if (shape.kind === 'number') return !shape.isCounted && differs([...seen, { value: 0 }]);
+    // Only an index or an argument with a range rules numbers out.
+    const hasRange = !shape.isCounted || visit.fault?.error instanceof RangeError;
+    if (shape.kind === 'number') return hasRange && differs([...seen, { value: 0 }, { value: 1 }]);
     const others = candidatesFor(source, calls, this.#probes, faultText(visit));
     if (shape.kind !== undefined && shape.kind !== 'text')
       return !mayBeBranch && differs(others.filter(({ prototype }) => prototype));

@@ -109,6 +109,10 @@ describe('a failure with invented data', () => {
 
   it.each([
     ['text that should be a number', storing(({ event }) => parseInt(event.a))],
+    [
+      'a number outside a range',
+      storing(({ event }) => Temporal.PlainDate.from({ year: 2026, month: +event.a, day: 1 })),
+    ],
     ['a schema', storing(({ event }) => order.parse(event.a))],
     ['several big integers', storing(({ event }) => (event.a + event.b) * 10n)],
     [
@@ -214,6 +218,21 @@ describe('a failure with invented data', () => {
       ]),
       'Bug.',
     ],
+    [
+      'on a wrong method',
+      storing(({ context, event }) => context.tags.push(event.a), { tags: new Set() }),
+      'not a function',
+    ],
+    [
+      'on frozen data',
+      storing(({ context, event }) => context.all.push(`${event.a}`), { all: Object.freeze([]) }),
+      'not extensible',
+    ],
+    [
+      'on null, after it has looked up an actor',
+      storing(({ context, system }) => system.get('log') ?? context.user.name, { user: null }),
+      "reading 'name'",
+    ],
     ['on the wrong event', storing(({ event }) => assertEvent(event, 'other')), 'Expected event'],
     [
       'on null that it has read before other values',
@@ -233,6 +252,26 @@ describe('a failure with invented data', () => {
     expect((await resultOf(machine)).failures).toEqual([expect.stringContaining(text)]);
   });
 
+  it.each([Array.isArray, Number.isInteger])(
+    'gets the type that an invariant asks for: %o',
+    async (isRight) => {
+      const always = { typed: (state) => !state.matches('b') || isRight(state.context.value) };
+      const machine = storing(({ event }) => event.a, { value: null });
+      expect(await resultOf(machine, { always })).toMatchObject(GREEN);
+    },
+  );
+
+  it.each([(holds) => holds, async (holds) => holds])(
+    'counts on a branch for null: %#',
+    async (say) => {
+      const always = { 'never b': (state) => say(!state.matches('b')) };
+      const machine = going([{ guard: ({ event }) => event.a === null, target: 'b' }, {}]);
+      expect((await resultOf(machine, { always })).failures).toEqual([
+        expect.stringContaining('never b'),
+      ]);
+    },
+  );
+
   it('is not excused by data that happens to keep an invariant', async () => {
     const always = {
       'only for admins': (state) => !state.matches('b') || state.context.value === 'admin',
@@ -251,7 +290,7 @@ describe('a constant that the code does not spell out', () => {
     vi.stubEnv('CI', '').stubEnv('UPDATE_SNAPSHOTS', '1');
     const file = folder.file('m.behaviour');
     const go = {
-      guard: ({ event }) => event.a === secret,
+      guard: ({ event }) => (typeof secret === 'number' ? Number(event.a) : event.a) === secret,
       target: 'b',
       actions: assign({ given: ({ event }) => String(event.a).toUpperCase() }),
     };
