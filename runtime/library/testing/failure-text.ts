@@ -2,9 +2,12 @@
 import { inspect } from 'node:util';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { temporalTypeOf } from '../../../machines/kernel/temporal.ts';
+import { mapLeaves } from './in-place.ts';
 import { eventName, stateName } from './model-paths.ts';
 import { pathTo, secretsOf, type Visit } from './search/steps.ts';
 import { actorNameOf } from './search/stimuli.ts';
+
+const HIDDEN = '(hidden)';
 
 /** Formats a value on one line, with actor refs and errors in short. */
 export function shown(value: unknown): string {
@@ -34,8 +37,15 @@ export function shown(value: unknown): string {
 /** Returns an error that shows the path to `failed`, as the real runtime took it if it was replayed. */
 export function failureOf(failed: Visit, cause: unknown): Error {
   const visit = failed.real ?? failed;
-  // The machine may have derived other values from a secret, so such a path shows no data at all.
+  // The machine may have derived other values from a secret, so such a path shows neither the context nor its copies.
   const isSecret = secretsOf(failed).length > 0;
+  const parts = isSecret ? pathTo(failed).flatMap((step) => step.parts ?? []) : [];
+  const hidden = new Set(parts.flatMap(({ choice, value }) => (choice.origin ? [value] : [])));
+  const show = (data: unknown): string =>
+    messageOf(
+      failed,
+      shown(isSecret ? mapLeaves(data, (leaf) => (hidden.has(leaf) ? HIDDEN : leaf)) : data),
+    );
   const guessed = new Map<string, Set<string>>();
   const lines = pathTo(visit).map(({ before, stimulus, event, state, depth }) => {
     const { type: _, actorId: __, ...fields } = event;
@@ -48,7 +58,7 @@ export function failureOf(failed: Visit, cause: unknown): Error {
         ? fields
         : undefined;
 
-    const isGuessed = stimulus.guess !== undefined && data !== undefined && !isSecret;
+    const isGuessed = stimulus.guess !== undefined && data !== undefined;
     if (isGuessed) {
       const option = !before?.state
         ? 'input'
@@ -57,14 +67,14 @@ export function failureOf(failed: Visit, cause: unknown): Error {
           : 'events';
       guessed.set(
         option,
-        (guessed.get(option) ?? new Set<string>()).add(shown(field ? data : event)),
+        (guessed.get(option) ?? new Set<string>()).add(show(field ? data : event)),
       );
     }
 
     return [
       `  ${depth}.`,
       before?.state ? eventName(before.state, event) : 'start',
-      data !== undefined && !isSecret && shown(data),
+      data !== undefined && show(data),
       isGuessed && '(guessed)',
       stimulus.chance && '(later, and with other random numbers)',
       state && stateName(state) && `→ ${stateName(state)}`,
@@ -89,7 +99,7 @@ export function failureOf(failed: Visit, cause: unknown): Error {
   const last = visit.state ?? visit.before?.state;
   const context = last && !isSecret && shown(last.context);
   const omitted = [...new Set(pathTo(visit).flatMap((step) => step.omitted ?? []))];
-  const parts = [
+  const paragraphs = [
     `${visit.before || visit.state ? '' : 'The machine cannot start: '}${messageOf(failed, cause)}`,
     `Path to the failure:\n${shownLines.join('\n')}`,
     context &&
@@ -103,16 +113,16 @@ export function failureOf(failed: Visit, cause: unknown): Error {
       /Cannot read properties of/.test(errorMessage(cause)) &&
       'If your program always sends another event first, name it in `startWith`.',
     isSecret &&
-      'The data is not shown, because it has a constant that the code does not spell out, and that may be a secret. To see it, give the data as samples.',
+      `${HIDDEN} stands for a value that the code does not spell out. It may be a secret, so the context is not shown.`,
     options.length > 0 &&
       `If a guessed value cannot occur, replace it in these options:${options.join('')}`,
   ];
-  return new Error(parts.filter(Boolean).join('\n\n'), isSecret ? {} : { cause });
+  return new Error(paragraphs.filter(Boolean).join('\n\n'), isSecret ? {} : { cause });
 }
 
 /** The message of an error in a step, without the constants on its path that may be secrets. */
 export const messageOf = (visit: Visit, error: unknown): string =>
   secretsOf(visit).reduce<string>(
-    (text, secret) => text.replace(new RegExp(RegExp.escape(String(secret)), 'gi'), '(a constant)'),
+    (text, secret) => text.replace(new RegExp(RegExp.escape(String(secret)), 'gi'), HIDDEN),
     errorMessage(error),
   );

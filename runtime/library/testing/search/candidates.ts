@@ -5,7 +5,7 @@ import type { Call, Probes, Source } from './probes.ts';
 import { WRONG_TYPE } from './variants.ts';
 
 /** Text in the formats that machines often parse or validate. */
-const FORMATS: readonly Choice[] = [
+export const FORMATS: readonly Choice[] = [
   '1',
   'ann@example.com',
   // A machine may pass it to a real client. No host under `.invalid` exists (RFC 6761, section 6.4).
@@ -50,7 +50,7 @@ export function seenBy(calls: readonly Call[]): Choice[] {
       if (/string|number/.test(typeof one) && path.join() !== 'event,type' && !seen.has(one))
         seen.set(one, { value: one, origin: path, isOdd: key === 'length' });
     if (isPlain(value) && path[0] === 'context' && path.length > 2 && !seen.has(value))
-      seen.set(value, { value, origin: PRIVATE });
+      seen.set(value, { value, origin: path, isOdd: true });
   }
   return [...seen.values()].slice(0, MAX.seen);
 }
@@ -64,11 +64,21 @@ export function candidatesFor(
 ): Choice[] {
   const depth = failure ? 'failure' : calls[0]?.guard ? 'guard' : 'action';
   const constants = calls.map(({ code }) => probes.constantsOf(code));
+  const nearby = [
+    ...constants,
+    ...probes.callsOf(step).map(({ code }) => probes.constantsOf(code)),
+  ];
+  const isKnown = (one: string | number) => nearby.some(({ values }) => values.get(one));
   // The message of a validator names what it expects.
   const expected = [...(failure?.matchAll(/(?<=["'])[\w-]+(?=\\?["'])|(?<![\w-])\d+/g) ?? [])].map(
     ([text]) => [/^\d+$/.test(text) ? Number(text) : text, true] as const,
   );
-  const written = [...expected, ...constants.flatMap(({ values }) => [...values])];
+  const written = [
+    ...expected,
+    ...constants.flatMap(({ values }) =>
+      [...values.keys()].map((one) => [one, isKnown(one)] as const),
+    ),
+  ];
   const texts = written.flatMap(([value, isSpelled]): Choice | [] =>
     typeof value === 'string' && /^.{1,60}$/.test(value)
       ? { value, ...(!isSpelled && { origin: PRIVATE }) }
@@ -110,9 +120,13 @@ export function candidatesFor(
     value,
   }));
   const asList = sizes(MAX.items).map((items): Choice => ({ kind: 'list', items }));
-  const asInstance = [
-    ...new Set([...constants.flatMap(({ classes }) => [...classes]), Error.prototype]),
-  ].map((prototype): Choice => ({ kind: 'object', prototype }));
+  const prototypes = constants.flatMap(({ words, classes }) =>
+    words.has('instanceof') ? [...classes, Error.prototype] : [],
+  );
+  const asInstance = [...new Set(prototypes)].map((prototype): Choice => ({
+    kind: 'object',
+    prototype,
+  }));
   const falsy = shape.isStored ? [null, undefined, false] : [false, undefined, null];
   const byKind: Record<typeof kind, [usual: Choice[], deep: readonly Choice[]]> = {
     text: [asText, FORMATS],
@@ -152,7 +166,7 @@ export function candidatesFor(
     ...(shape.usual ? [{ kind: shape.kind ?? 'text' }, shape.usual] : []),
     { value: null },
     ABSENT,
-    ...(depth === 'action' ? [] : deep),
+    ...(depth === 'action' ? (isKey && (shape.kind ?? 'text') === 'text' ? FORMATS : []) : deep),
     ...OTHER_KINDS.slice(
       0,
       {

@@ -87,7 +87,16 @@ function mentionsOf(code: Code): Mentions {
     try {
       let value: unknown = scopes.find((scope) => Object.hasOwn(scope, keys[0] ?? ''));
       // The `includes` of `LIST.includes` is inherited, so the list is the value.
-      for (const key of keys) if (value && Object.hasOwn(value, key)) value = Object(value)[key];
+      for (const key of keys) {
+        if (!value || !Object.hasOwn(value, key)) continue;
+        const owner: object = Object(value);
+        value = Reflect.get(owner, key);
+        // The members of an enumeration are spelled out by their names.
+        if (typeof value === 'string' && bare(value) === bare(key))
+          for (const [other, member] of entriesOf(owner).slice(0, ITEMS_MAX))
+            if (typeof member === 'string' && bare(member) === bare(other) && key !== keys[0])
+              found.literals.push(member);
+      }
       found.values.push(value);
       // A number beside `<` or `>` is a limit. Any other may be a PIN.
       const around = `${text.slice(Math.max(0, index - 4), index)}\0${text.slice(index + (name?.length ?? 0)).slice(0, 3)}`;

@@ -2,7 +2,7 @@
 import { activeNodesOf } from '../../../../supervisor/xstate/internals.ts';
 import { isPlain } from '../behaviour/stand-in.ts';
 import { nextRandom } from '../pinned.ts';
-import { candidatesFor } from './candidates.ts';
+import { FORMATS, candidatesFor } from './candidates.ts';
 import type { Finds } from './finds.ts';
 import type { Graph, GraphParts } from './graph.ts';
 import type { Call, Source } from './probes.ts';
@@ -16,7 +16,7 @@ const RANK_MAX = 6;
 const MAX = {
   setters: 30,
   settersOfValue: 8,
-  combinations: 150,
+  combinations: 250,
   chances: 12,
   count: 200,
   wanted: 24,
@@ -173,8 +173,12 @@ export class Feedback {
       tries++
     ) {
       const changes = groups.flatMap(({ shape, step: { depth }, choices }) => {
+        const lists = [shape.telling, shape.isKey ? FORMATS : [], choices].filter(
+          ({ length }) => length > 0,
+        );
+        const list = lists[Math.floor(random() * lists.length)] ?? [];
         // The start of a list has the likelier values.
-        const choice = random() < 0.7 && choices[Math.floor(random() ** 2 * choices.length)];
+        const choice = random() < 0.7 && list[Math.floor(random() ** 2 * list.length)];
         return choice ? { depth, shape, choice } : [];
       });
       if (changes.length > 1) this.#finds.keepIfNeeded(replay(this.#parts, visit, changes));

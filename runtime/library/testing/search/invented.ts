@@ -58,6 +58,8 @@ export class Shape {
   readonly callbacks = new Set<string>();
   /** The constants that take the machine on another course than a placeholder does. */
   readonly literals = new Set<unknown>();
+  /** The choices that have made some function do something new. */
+  readonly telling: Choice[] = [];
   kind: Kind | undefined;
   usual: Choice | undefined;
   /** The items that a list usually has. For a number, those of the list of which it is an index. */

@@ -106,14 +106,16 @@ export class Probes {
   /** For a step that has thrown, the read whose null or undefined it has used as the error says. */
   nullUsedIn(visit: Visit): Read | undefined {
     const calls = this.callsOf(visit);
-    const [, used] =
-      /(?:reading|setting|property|search for) '([^']*)'/.exec(errorMessage(visit.fault?.error)) ??
-      [];
+    const message = errorMessage(visit.fault?.error);
+    const [, field] = /(?:reading|setting|property|search for) '([^']*)'/.exec(message) ?? [];
+    const used = field ?? (/not iterable/.test(message) ? Symbol.iterator : undefined);
+    const [, called] = /([\w$]+) is not a function/.exec(message) ?? [];
     const nulls = calls.at(-1)?.reads.filter(({ value }) => (value ?? null) === null) ?? [];
-    return nulls.slice(-4).findLast(({ path }) => {
+    return nulls.slice(-4).findLast(({ path, key }) => {
+      if (called !== undefined && called !== key) return false;
       const uses: unknown[] = [];
-      const use = (_: unknown, key?: unknown): never => {
-        uses.push(key);
+      const use = (_: unknown, name?: unknown): never => {
+        uses.push(name);
         throw new TypeError('The use is known.');
       };
       const trap = new Proxy(() => {}, { get: use, set: use, has: use, apply: use, ownKeys: use });
@@ -197,7 +199,8 @@ export class Probes {
         for (const writer of this.#writersOf(path, place.slice(1))) {
           // A value that was only copied has one source.
           const copied = writer.reads.filter(
-            (read) => read.value === value && (value ?? null) !== null,
+            (read) =>
+              read.value === value && (value ?? null) !== null && read.path.join() !== place.join(),
           );
           queue.push({ ...writer, ...(copied.length > 0 && { reads: copied }), depth: depth + 1 });
           if (copied.length > 0) break;

@@ -97,11 +97,12 @@ export function extrasFor({ shape }: Source, call: Call, probes: Probes, visit: 
     .filter(({ usual }) => usual === EXTRA);
 }
 
-/** What a call read and returned, without the values. It hides indexes, and the keys that are invented or `key`. */
-export function courseOf({ reads, result }: Call, key?: unknown): string {
-  const isData = (one: string) => one === key || /(^|-)\d+$/.test(one);
-  const paths = reads.map(({ path }) =>
-    path.map((one, at) => (at > 1 && isData(one) ? '#' : one)).join('.'),
+/** What a call read and returned, without the values. It hides indexes, invented keys, and `tried` as a key that was not found. */
+export function courseOf({ reads, result }: Call, tried?: unknown): string {
+  const paths = reads.map(({ path, key, value }) =>
+    (key === tried && value === undefined ? [...path.slice(0, -1), '#'] : path)
+      .join('.')
+      .replace(/\.([^.]*-)?\d+\b/g, '.#'),
   );
   return `${result} ${[...new Set(paths)].join()}`;
 }

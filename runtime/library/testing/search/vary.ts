@@ -3,7 +3,7 @@ import { OTHER, candidatesFor, isBasic } from './candidates.ts';
 import type { Finds } from './finds.ts';
 import type { GraphParts } from './graph.ts';
 import { PRIVATE, isDoubtful, kindOf, type Choice, type Shape } from './invented.ts';
-import type { Call, Source } from './probes.ts';
+import type { Call, Probes, Source } from './probes.ts';
 import { isFieldName } from './spies.ts';
 import { faultKey, faultText, pathTo, type Visit } from './steps.ts';
 import { differencesOf, isNewIn, outlineOf } from './values.ts';
@@ -11,6 +11,7 @@ import {
   courseOf,
   decisionsOf,
   extrasFor,
+  follow,
   lacksData,
   replay,
   settled,
@@ -54,14 +55,18 @@ export function vary(
   if (typeof source.value === 'number') bySize.set(source.value, usual);
   const outcomes = new Set<string>();
 
-  for (const { choice, other, guess, outcome, isOdd, size } of trials) {
+  for (const { choice, other, changes, guess, outcome, isOdd, size } of trials) {
     const isNeeded = finds.isNeeded(other);
     const kind = choice.kind ?? kindOf(choice.value);
     const isOtherKind = (choice.kind ?? choice.value) && (kind !== shape.kind || choice.isOdd);
-    // A value of another type mostly makes the machine do less, or fail.
+    // A value that is missing or has another type mostly makes the machine do less, or fail.
+    const isHandled =
+      verdictsOf(other, probes) !== verdictsOf(visit, probes) ||
+      changes.some(([, value]) => value !== 'undefined') ||
+      choice.kind === 'text';
     const isUseless =
       other.depth < visit.depth ||
-      (isOdd && other.fault !== undefined && !visit.fault) ||
+      (isOdd && !visit.fault && (other.fault !== undefined || (!isOtherKind && !isHandled))) ||
       (isOdd && isOtherKind && !getsFurther(parts, other, visit, call));
     // A step that fails anyway is needed only if it gets further.
     if (isUseless && (!isNeeded || (visit.fault && other.fault))) continue;
@@ -74,6 +79,7 @@ export function vary(
     if (!isNew && !isPlain && (isOdd || !isAtLimit)) continue;
 
     finds.keep(other);
+    if (isNew && !isOdd) shape.telling.push(choice);
     if (other.fault) continue;
     if (guess && (!isOdd || isNeeded)) finds.graph.offer(guess, isNeeded);
     if ((isNew || isAtLimit) && finds.isFirst(call.code, shape, isAtLimit ? size : outcome))
@@ -110,6 +116,12 @@ function mayMatter(
     },
   );
 }
+
+const verdictsOf = (visit: Visit, probes: Probes): string =>
+  `${visit.taken.join()} ${visit.effects} ${probes
+    .callsOf(visit)
+    .map(({ result }) => result)
+    .join()}`;
 
 const sizeOf = ({ value, items }: Choice): number | undefined =>
   typeof value === 'number'
@@ -203,7 +215,9 @@ function addExtra(
     .some(({ reads }) =>
       reads.some(({ path, value }) => path[0] === 'context' && probes.isOf(shape, value)),
     );
-  const isRepaired = lacksData(visit) && faultKey(other) !== faultKey(visit);
+  // What has been learned meanwhile may have repaired the step without this field.
+  const without = follow(parts, undefined, stimuliOf(visit));
+  const isRepaired = lacksData(without) && faultKey(other) !== faultKey(without);
   const isMissing = call.reads.every(({ owner, key }) => key !== shape.key || !(key in owner));
   if (isRepaired && isMissing) shape.require();
   if (isRead || isRepaired || finds.isNeeded(other)) finds.keep(other);

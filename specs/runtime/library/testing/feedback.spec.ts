@@ -59,6 +59,33 @@ describe('feedback', () => {
     expect(await resultOf(guarded(guard, { seats }))).toMatchObject(GREEN);
   });
 
+  it('satisfies a validator that checks all fields before it decides', async () => {
+    const errorsIn = ({ email, password, age }) =>
+      [!/^\S+@\S+$/.test(email), password.length < 12, age < 18].filter(Boolean);
+    expect(await resultOf(guarded(({ event }) => errorsIn(event.a).length === 0))).toMatchObject(
+      GREEN,
+    );
+  });
+
+  it('writes only the fields that a spread item needs, and no step with a missing item', async () => {
+    using folder = scratch();
+    vi.stubEnv('CI', '').stubEnv('UPDATE_SNAPSHOTS', '1');
+    const file = folder.file('m.behaviour');
+    const sum = (items) => items.reduce((total, item) => total + item.price * item.count, 0);
+    const machine = going(
+      { target: 'b', actions: assign({ items: ({ event }) => [{ ...event.item, count: 1 }] }) },
+      { items: [], total: 0 },
+      { on: { pay: { actions: assign({ total: ({ context }) => sum(context.items) }) } } },
+    );
+    const always = { priced: ({ context }) => context.items.every(({ price }) => price >= 0) };
+
+    expect(await resultOf(machine, { always, snapshot: { file } })).toMatchObject(GREEN);
+    const events = readFileSync(file, 'utf8').match(/(?<=on go).*/g);
+    expect(new Set(events.map((text) => text.replace(/\d+/, 'N')))).toEqual(
+      new Set([' with { item: { price: N } }']),
+    );
+  });
+
   it('changes the earlier event from which a value in the context was computed', async () => {
     const add = { target: 'b', actions: assign({ total: ({ event }) => event.a * 2 }) };
     const b = { on: { pay: { guard: ({ context }) => context.total > 5_000 } } };
@@ -112,6 +139,24 @@ describe('a failure with invented data', () => {
     [
       'a number outside a range',
       storing(({ event }) => Temporal.PlainDate.from({ year: 2026, month: +event.a, day: 1 })),
+    ],
+    [
+      'a list whose length a guard reads first',
+      storing(
+        ({ event }) => event.a,
+        {},
+        {
+          on: {
+            use: [{ guard: ({ context }) => context.value.length === 1 }, {}].map((one) => ({
+              ...one,
+              actions: assign(({ context }) => ({
+                ...context,
+                value: context.value.filter(Boolean),
+              })),
+            })),
+          },
+        },
+      ),
     ],
     ['a schema', storing(({ event }) => order.parse(event.a))],
     ['several big integers', storing(({ event }) => (event.a + event.b) * 10n)],
