@@ -54,7 +54,7 @@ export class Routes {
   readonly #machine: AnyStateMachine;
   readonly #model: SystemModel;
   readonly #start: Stop;
-  /** The events that the search has sent, which supply the data of internal events. */
+  /** The events that the search has sent, which supply the data of internal events and of steps without data. */
   readonly #known: readonly AnyEventObject[];
   readonly #replay: Replay;
 
@@ -69,8 +69,7 @@ export class Routes {
   /** Throws MESH_ERR_CHART_MODEL if the model cannot take the journey. */
   named(name: string, steps: readonly (string | AnyEventObject)[]): Route {
     try {
-      const events = steps.map((step) => (typeof step === 'string' ? { type: step } : step));
-      const route = this.#timed(this.#walk(events));
+      const route = this.#timed(this.#walk(steps));
       if (route) return route;
       throw new Refused('another timer, or a message to the machine itself, interrupts it.');
     } catch (error) {
@@ -115,17 +114,20 @@ export class Routes {
   }
 
   /** Adds the internal events that `events` leaves out, and resolves names such as `done(charge)`. */
-  #walk(events: AnyEventObject[]): Stop {
+  #walk(steps: readonly (string | AnyEventObject)[]): Stop {
+    const events = steps.map((step) => (typeof step === 'string' ? { type: step } : step));
     type Position = { readonly stop: Stop; readonly at: number };
     const transition = ({ stop, at }: Position, written: AnyEventObject): Position => {
       const isInternal = internalRank(this.#model, stop.state, written) >= 0;
       const before = isInternal ? stop : this.#settled(stop);
-      const result = this.#resultsIn(before).find(
+      const results = this.#resultsIn(before).filter(
         (one) => eventName(before.state, one) === written.type,
       );
+      const [result] = results;
       const event = result ? { ...result, ...written, type: result.type } : written;
-      const next = this.#step(before, event);
-      if (isTaken(next)) return { stop: next, at: at + 1 };
+      const choices = typeof steps[at] === 'string' ? this.#withData(event, results) : [];
+      const next = this.#firstTaken(before, [...choices, event]);
+      if (next) return { stop: next, at: at + 1 };
       const where = stateName(before.state) || this.#machine.id;
       throw new Refused(`${where} does not take step ${at + 1}, ${written.type}.`);
     };
@@ -138,6 +140,28 @@ export class Routes {
       serializeEvent: ({ type }: AnyEventObject) => type,
     } as never) as unknown as [{ state: Position }];
     return this.#settled(path.state.stop);
+  }
+
+  /** The events that a name can stand for: samples first, then guesses. */
+  #withData({ type }: AnyEventObject, results: readonly AnyEventObject[]): AnyEventObject[] {
+    // Without a sample, an actor's output is undefined.
+    const samples = results.filter(({ output, error }) => (output ?? error) !== undefined);
+    return [...samples, ...this.#known.filter((one) => one.type === type)];
+  }
+
+  /** If none is taken and the first one throws, that is the reason for the refusal. */
+  #firstTaken(before: Stop, events: readonly AnyEventObject[]): Stop | undefined {
+    let refused: Refused | undefined;
+    for (const [at, event] of events.entries())
+      try {
+        const next = this.#step(before, event);
+        if (isTaken(next)) return next;
+      } catch (error) {
+        if (!(error instanceof Refused)) throw error;
+        if (at === 0) refused = error;
+      }
+    if (refused) throw refused;
+    return undefined;
   }
 
   #resultsIn({ state, ended }: Stop): AnyEventObject[] {

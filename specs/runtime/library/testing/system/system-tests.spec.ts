@@ -251,6 +251,24 @@ describe('journeys', () => {
     ]);
   });
 
+  it('give a step that is only a name the first data that the state takes', async () => {
+    const add = { guard: ({ event }) => event.item.count > 1, target: 'saving' };
+    const onDone = { guard: ({ event }) => event.output.isSaved, target: 'saved' };
+    const invoke = { id: 'save', src: fromPromise(async () => {}), onDone };
+    const states = { empty: { on: { add } }, saving: { invoke }, saved: {} };
+    const samples = [1, 7, 8].map((count) => ({ type: 'add', item: { count } }));
+    const sent = [];
+    const { cases } = modelTests(createMachine({ initial: 'empty', states }), {
+      events: samples,
+      guess: true,
+      sendIgnored: false,
+      journeys: { mine: ['add', 'done(save)'] },
+      sut: () => ({ apply: (event) => void sent.push(event), check() {} }),
+    });
+    await cases[0].run();
+    expect(sent).toMatchObject([samples[1], { output: { isSaved: expect.anything() } }]);
+  });
+
   it('cover transitions that no sample takes, in a machine that has a parent', async () => {
     const unlock = { guard: ({ event }) => event.code === 7, actions: sendParent({ type: 'ok' }) };
     const machine = createMachine({ on: { unlock } });
