@@ -33,7 +33,7 @@ export function shallowCopyOf(container: Container): Container {
   return container instanceof Map ? new Map(container) : new Set(container as Set<unknown>);
 }
 
-const { __lookupGetter__: getterOf } = Object.prototype as {
+export const { __lookupGetter__: getterOf } = Object.prototype as {
   __lookupGetter__(this: object, key: string): unknown;
 };
 

@@ -22,6 +22,7 @@ import { activeNodesOf } from '../../../supervisor/xstate/internals.ts';
 import { effectName, eventLabel } from '../charts/chart.ts';
 import { stateText } from '../charts/mermaid.ts';
 import { checkModel } from './check-names.ts';
+import { entriesOf } from './in-place.ts';
 import type { ByActor, OutputsOf } from './model.types.ts';
 
 export interface ModelOptions<TMachine extends AnyStateMachine, Result = boolean> {
@@ -138,7 +139,7 @@ export function fieldsOf(
   if (value instanceof Map || value instanceof Set) return [[path, value.size]];
   if (temporalTypeOf(value)) return [[path, JSON.stringify(value)]];
   if (depth === 0 || 'toJSON' in value) return [[path, 'object']];
-  const entries = Object.entries(value);
+  const entries = entriesOf(value);
   const inner = entries.slice(0, NEW.fields);
   return [
     [path, entries.length],
@@ -276,7 +277,7 @@ export function keyOf(whole: unknown): string {
   try {
     return JSON.stringify(whole, replace);
   } catch {
-    // A value with a cycle is identified by its first levels.
+    // A value with a cycle, or with a getter that throws, is identified by its first levels.
     return JSON.stringify(fieldsOf(whole, '', 4, true), replace);
   }
 }

@@ -2,7 +2,7 @@
  * Finds the actions of a step that run before an `assign` whose fields they can read. It follows the order of the
  * actions and not their data, so it does not depend on the values in a step. The wording is part of format 2.
  */
-import { partsOf } from '../in-place.ts';
+import { entriesOf, partsOf } from '../in-place.ts';
 import { oneLine, type Option } from './names.ts';
 import { isPlain } from './stand-in.ts';
 
@@ -135,7 +135,7 @@ const seenBy = ({ reads }: Access, { writes }: Access): string[] =>
 
 /** An action that passes on the whole context, as in `{ type, context }`, reads every field. */
 function passedOn(value: unknown): unknown {
-  partsOf(value);
+  for (const part of partsOf(value).keys()) entriesOf(part);
   return value;
 }
 

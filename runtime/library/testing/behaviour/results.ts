@@ -2,6 +2,7 @@
 import type { AnyEventObject, AnyStateMachine } from 'xstate';
 import { REPLY_BUILDERS } from '../../../../supervisor/reply.ts';
 import { milliseconds } from '../../charts/chart.ts';
+import { entriesOf } from '../in-place.ts';
 import type { Effect } from '../take-step.ts';
 import { SKIPPED } from './forcing.ts';
 import { isPlain, standIn } from './stand-in.ts';
@@ -104,8 +105,8 @@ export class Results {
       return { text, items: Array.from(value, (item) => this.#values.result(item)) };
     }
 
-    const keys = Object.keys(value).filter((key) => !this.#values.omitted.has(key));
-    const inner = new Map(keys.map((key) => [key, this.fields(value[key], depth - 1)]));
+    const entries = entriesOf(value).filter(([key]) => !this.#values.omitted.has(key));
+    const inner = new Map(entries.map(([key, item]) => [key, this.fields(item, depth - 1)]));
     return { text: depth < FIELD_DEPTH ? this.#values.result(value) : '', inner };
   }
 }
@@ -114,9 +115,7 @@ export class Results {
 export function hollow(value: unknown, depth = FIELD_DEPTH): unknown {
   if (isActor(value)) return value;
   if (depth === 0 || !isPlain(value) || Object.keys(value).length === 0) return standIn(OLD);
-  return Object.fromEntries(
-    Object.entries(value).map(([key, item]) => [key, hollow(item, depth - 1)]),
-  );
+  return Object.fromEntries(entriesOf(value).map(([key, item]) => [key, hollow(item, depth - 1)]));
 }
 
 /** A long list ends in a hash, which would hide the few items that a step changes or adds. */

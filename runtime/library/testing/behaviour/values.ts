@@ -10,7 +10,7 @@ import {
   temporalTypeOf,
 } from '../../../../machines/kernel/temporal.ts';
 import { hasActiveNodes } from '../../../../supervisor/xstate/internals.ts';
-import { mapLeaves } from '../in-place.ts';
+import { entriesOf, mapLeaves } from '../in-place.ts';
 import { isPlain, standIn, standInPath } from './stand-in.ts';
 
 /** The time of every replay. Like the limits and the wording in this file, it is part of format 1. */
@@ -167,10 +167,10 @@ export class Values {
       if (above.filter((outer) => !isPlain(outer) && !Array.isArray(outer)).length > 1) return '…';
     }
 
-    const fields = Object.keys(object)
-      .sort()
-      .map((key) => {
-        const text = this.omitted.has(key) ? this.#lossy('(omitted)') : inner(object[key]);
+    const fields = entriesOf(object)
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([key, item]) => {
+        const text = this.omitted.has(key) ? this.#lossy('(omitted)') : inner(item);
         return `${/^[A-Za-z_$][\w$]*$/.test(key) ? this.#withoutSecrets(key) : inner(key)}: ${text}`;
       });
     const body = fields.length > 0 ? `{ ${fields.join(', ')} }` : '{}';

@@ -343,6 +343,56 @@ If a guessed value cannot occur, replace it in these options:
     expect([await failuresOf(machine, { always }), context]).toEqual([{}, { items: [] }]);
   });
 
+  it('keeps states apart if the machine changes an instance or a date in place', async () => {
+    class Cart {
+      items = [];
+      add() {
+        this.items.push(1);
+      }
+    }
+    class Vault {
+      uses = 0;
+      #code = 7;
+      open() {
+        return (this.uses++, this.#code);
+      }
+    }
+    const constant = new Cart();
+    const context = { cart: new Cart(), day: new Date(0), vault: new Vault(), constant };
+    const actions = assign(({ context: { cart, day, vault } }) => {
+      cart.add();
+      day.setTime(day.getTime() + vault.open());
+      return {};
+    });
+    const add = { target: 'b', actions };
+    const machine = createMachine({
+      context,
+      initial: 'a',
+      states: { a: { on: { add, skip: 'c' } }, b: { on: { look: 'd' } }, c: {}, d: {} },
+    });
+    const isRight = ({ value, context: now }) => {
+      const count = 'bd'.includes(value) ? 1 : 0;
+      expect([now.cart.items.length, +now.day, now.vault.open()]).toEqual([count, count * 7, 7]);
+      return now.cart instanceof Cart && now.constant === constant;
+    };
+    expect(await failuresOf(machine, { always: { isRight } })).toEqual({});
+    expect([context.cart.items, +context.day]).toEqual([[], 0]);
+  });
+
+  it('tests a machine whose context has a getter that throws', async () => {
+    const settings = {
+      uses: 0,
+      get url() {
+        throw new Error('Not ready.');
+      },
+    };
+    const actions = assign({ count: ({ context }) => ++context.settings.uses });
+    const machine = going({ target: 'b', actions }, { settings, count: 0 });
+    const always = { once: ({ context }) => context.count <= 1 };
+    expect([await failuresOf(machine, { always }), settings.uses]).toEqual([{}, 0]);
+    expect(() => settings.url).toThrow('Not ready.');
+  });
+
   it('is deterministic even if the machine reads the time and random numbers', async () => {
     const real = [Date, Math.random, crypto.randomUUID, randomUUID];
     const machine = storing(() => [
