@@ -2,6 +2,7 @@
 import { inspect } from 'node:util';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { temporalTypeOf } from '../../../machines/kernel/temporal.ts';
+import { entriesOf } from './in-place.ts';
 import { mapLeaves } from './in-place.ts';
 import { eventName, stateName } from './model-paths.ts';
 import { pathTo, secretsOf, type Visit } from './search/steps.ts';
@@ -20,7 +21,7 @@ export function shown(value: unknown): string {
     if (one instanceof Set) return new Set(short([...one], depth) as []);
     if (one instanceof Map) return new Map(short([...one], depth + 1) as []);
     const fields = Object.fromEntries(
-      Object.entries(one).map(([key, item]) => [key, short(item, depth - 1)]),
+      entriesOf(one).map(([key, item]) => [key, short(item, depth - 1)]),
     );
     if (!(one instanceof Error)) return one.constructor === Object ? fields : one;
     const made = `new ${one.constructor.name}(${inspect(one.message)})`;

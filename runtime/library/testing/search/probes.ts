@@ -5,7 +5,7 @@ import { abandon, isThenable } from '../../../../supervisor/callbacks.ts';
 import { transitionIdOf } from '../../charts/chart.ts';
 import { forceable, type GuardArgs } from '../behaviour/forcing.ts';
 import { isPlain } from '../behaviour/stand-in.ts';
-import { partsOf } from '../in-place.ts';
+import { entriesOf, partsOf } from '../in-place.ts';
 import type { AnyModel } from '../model-paths.ts';
 import type { Effect } from '../take-step.ts';
 import { constantsOf, type Constants } from './constants.ts';
@@ -249,7 +249,7 @@ export class Probes {
     )
       shape?.learnFrom(old, path);
     if (!isPlain(value) && !Array.isArray(value)) return;
-    for (const [key, item] of Object.entries(value).slice(0, 50))
+    for (const [key, item] of entriesOf(value).slice(0, 50))
       this.#learnTypes(item, valueAt(old, [Array.isArray(old) ? '0' : key]), [...path, key]);
   }
 

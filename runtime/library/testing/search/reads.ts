@@ -1,7 +1,7 @@
 /** Records what one of a machine's functions reads from the context and the event. */
 import type { Rerun } from '../behaviour/forcing.ts';
 import { isPlain } from '../behaviour/stand-in.ts';
-import { copyOf } from '../in-place.ts';
+import { copyOf, entriesOf } from '../in-place.ts';
 
 export interface Read {
   readonly owner: object;
@@ -35,7 +35,7 @@ export function createWatch(watcher: Watcher): (value: unknown, path: string[]) 
 
     /** A copy of the whole context, which every `assign` makes, uses none of its fields. */
     let copied = 0;
-    const copy = Array.isArray(owner) ? [...owner] : { ...owner };
+    const copy = Array.isArray(owner) ? [...owner] : Object.fromEntries(entriesOf(owner));
     return new Proxy(Object.setPrototypeOf(copy, Object.getPrototypeOf(owner)) as object, {
       get(_, key) {
         const value: unknown = Reflect.get(Object.hasOwn(copy, key) ? copy : owner, key);

@@ -1,11 +1,15 @@
 /** Compares the values in contexts, to find what is new to a search. */
 import { isPlain } from '../behaviour/stand-in.ts';
+import { entriesOf, fieldOf } from '../in-place.ts';
 
 /** Adds the item, and returns whether the set lacked it. */
 export const isNewIn = <Item>(set: Set<Item>, item: Item): boolean => set.size < set.add(item).size;
 
 export const valueAt = (whole: unknown, path: readonly string[]): unknown =>
-  path.reduce((value, key) => (Object(value) === value ? Object(value)[key] : undefined), whole);
+  path.reduce(
+    (value, key) => (Object(value) === value ? fieldOf(value as object, key) : undefined),
+    whole,
+  );
 
 /** A value in short. Numbers show only their sign, and text only whether it is empty. */
 export function outlineOf(value: unknown, depth = 2): string {
@@ -13,8 +17,8 @@ export function outlineOf(value: unknown, depth = 2): string {
   if (typeof value === 'string') return value && 'text';
   if (Object(value) !== value) return String(value);
   if (depth === 0 || (!isPlain(value) && !Array.isArray(value))) return 'object';
-  const items = Object.values(value as object).slice(0, Array.isArray(value) ? 2 : 30);
-  return `{${items.map((item) => outlineOf(item, depth - 1)).join()}}`;
+  const items = entriesOf(value as object).slice(0, Array.isArray(value) ? 2 : 30);
+  return `{${items.map(([, item]) => outlineOf(item, depth - 1)).join()}}`;
 }
 
 /** Where two contexts differ by more than `copies`, the values that were varied, and what is computed from those. */
@@ -46,8 +50,8 @@ export function differencesOf(
     .slice(0, 60)
     .flatMap((key) =>
       differencesOf(
-        Object(old)[key],
-        Object(now)[key],
+        fieldOf(old as object, key),
+        fieldOf(now as object, key),
         copies,
         `${path}.${copies.has(key) ? '#' : key}`,
       ),

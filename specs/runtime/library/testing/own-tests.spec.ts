@@ -387,7 +387,8 @@ If a guessed value cannot occur, replace it in these options:
       },
     };
     const actions = assign({ count: ({ context }) => ++context.settings.uses });
-    const machine = going({ target: 'b', actions }, { settings, count: 0 });
+    const guard = ({ context, event }) => event.limit > context.settings.uses + 5;
+    const machine = going({ guard, target: 'b', actions }, { settings, count: 0 });
     const always = { once: ({ context }) => context.count <= 1 };
     expect([await failuresOf(machine, { always }), settings.uses]).toEqual([{}, 0]);
     expect(() => settings.url).toThrow('Not ready.');
