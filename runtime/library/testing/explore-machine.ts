@@ -109,9 +109,14 @@ export function graphOf<TMachine extends AnyStateMachine>(
 }
 
 /** Throws the error of a step with its path, unless the model has `onThrow`. */
-export function reportFailure(visit: Visit, initial: AnyMachineSnapshot, model: AnyModel): void {
+export function reportFailure(
+  visit: Visit,
+  initial: AnyMachineSnapshot,
+  model: AnyModel,
+  lead = '',
+): void {
   const [mermaid, error] = [pathMermaid(initial, stepsTo(visit.real ?? visit)), visit.fault?.error];
-  if (!model.onThrow) throw withPath(error, mermaid);
+  if (!model.onThrow) throw withPath(error, mermaid, lead);
   model.onThrow({ from: stepOf(visit).from, event: visit.event, error, mermaid });
 }
 

@@ -14,15 +14,15 @@ export interface SystemUnderTest<TMachine extends AnyStateMachine> {
    */
   apply(event: EventFrom<TMachine> | ResultEventOf<TMachine>, name?: string): void | Promise<void>;
   /**
-   * Throws if the system does not match the expected snapshot. Called at the start and after each
-   * event.
+   * Throws or returns false if the system does not match the expected snapshot. Called at the start
+   * and after each event.
    */
-  check(expected: SnapshotFrom<TMachine>): void | Promise<void>;
+  check(expected: SnapshotFrom<TMachine>): void | boolean | Promise<void | boolean>;
   /**
-   * Throws unless the system has sent these messages since the last call. Called after each
-   * `check`, with the messages that the machine sends in that step.
+   * Throws or returns false unless the system has sent these messages since the last call. Called
+   * after each `check`, with the messages that the machine sends in that step.
    */
-  checkSent?(expected: readonly SentMessage[]): void | Promise<void>;
+  checkSent?(expected: readonly SentMessage[]): void | boolean | Promise<void | boolean>;
   /** Advances the system's clock and fires the timers that are due. Required by `checkTimers`. */
   advanceTime?(ms: number): unknown;
   /** Called after the test, whether it passed or failed. */

@@ -11,6 +11,7 @@ import { ModelRun } from '../model-run.ts';
 import { isTimeout } from '../replay/real-run.ts';
 import { Replay } from '../replay/replay.ts';
 import { pathTo, subjectOf, type Visit } from '../search/steps.ts';
+import { actorNameOf } from '../search/stimuli.ts';
 import { takeStep } from '../take-step.ts';
 
 export type SystemModel = AnyModel & {
@@ -47,8 +48,20 @@ export const internalRank = (
   event: AnyEventObject,
 ): number => internal.findIndex((name) => name === event.type || name === eventName(state, event));
 
+/** Begins the message of a step that fails, if the step is a result for which the model has no data. */
+export function missingSample(model: SystemModel, { before, event }: Visit): string {
+  const field = (['output', 'error'] as const).find((one) => one in event);
+  if (!field || !before?.state || !/^xstate\.\w+\.actor\./.test(event.type)) return '';
+  const name = actorNameOf(before.state, event);
+  if (model.guess || event.output !== undefined || model[`${field}s`]?.[name]) return '';
+  return `The actor ${name} has no sample in \`${field}s\`. Add one, or set \`guess: true\`. `;
+}
+
 /** The model does not take a step. */
-class Refused extends Error {}
+class Refused extends Error {
+  /** Where a step takes no transition. */
+  before?: Stop;
+}
 
 export class Routes {
   readonly #machine: AnyStateMachine;
@@ -74,7 +87,8 @@ export class Routes {
       throw new Refused('another timer, or a message to the machine itself, interrupts it.');
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
-      const why = `the journey "${name}" is impossible: ${error.message}`;
+      const others = error.before ? ` Possible steps: ${this.#namesAfter(error.before)}.` : '';
+      const why = `the journey "${name}" is impossible: ${error.message}${others}`;
       throw refusal(this.#machine, why, error.cause);
     }
   }
@@ -129,7 +143,8 @@ export class Routes {
       const next = this.#firstTaken(before, [...choices, event]);
       if (next) return { stop: next, at: at + 1 };
       const where = stateName(before.state) || this.#machine.id;
-      throw new Refused(`${where} does not take step ${at + 1}, ${written.type}.`);
+      const why = `${where} does not take step ${at + 1}, ${written.type}.`;
+      throw Object.assign(new Refused(why), { before });
     };
 
     // Each position offers only its own event, or the traversal would visit the whole graph.
@@ -164,18 +179,37 @@ export class Routes {
     return undefined;
   }
 
+  /** Lists the steps that the model takes with the data that it knows, as a journey names them. */
+  #namesAfter(before: Stop): string {
+    const names = this.#eventsIn(before)
+      .filter((event) => {
+        try {
+          return isTaken(this.#step(before, event));
+        } catch {
+          // A step that throws is not possible.
+          return false;
+        }
+      })
+      .map((event) => `'${eventName(before.state, event)}'`);
+    return [...new Set(names)].join(', ') || 'none';
+  }
+
   #resultsIn({ state, ended }: Stop): AnyEventObject[] {
     const results = lifecycleEvents(state, this.#model);
     return results.filter((event) => !subjectOf(event).some((id) => ended.has(id)));
   }
 
-  /** Takes internal events, in the order of `internal`, until none is possible. */
-  #settled(from: Stop, count = 0): Stop {
-    const results = this.#resultsIn(from);
-    const rank = (event: AnyEventObject): number => internalRank(this.#model, from.state, event);
+  #eventsIn(stop: Stop): AnyEventObject[] {
+    const results = this.#resultsIn(stop);
     const isDue = ({ type }: AnyEventObject): boolean =>
       !type.startsWith('xstate.') || results.some((result) => result.type === type);
-    const next = [...this.#known.filter(isDue), ...results]
+    return [...this.#known.filter(isDue), ...results];
+  }
+
+  /** Takes internal events, in the order of `internal`, until none is possible. */
+  #settled(from: Stop, count = 0): Stop {
+    const rank = (event: AnyEventObject): number => internalRank(this.#model, from.state, event);
+    const next = this.#eventsIn(from)
       .filter((event) => rank(event) >= 0)
       .sort((a, b) => rank(a) - rank(b))
       .values()
@@ -199,7 +233,7 @@ export class Routes {
     const { state, taken, effects, thrown } = step;
     if (!state) {
       const why = `${eventName(before.state, event)} throws: ${errorMessage(thrown?.error)}`;
-      throw new Refused(why, { cause: thrown?.error });
+      throw new Refused(missingSample(this.#model, stop) + why, { cause: thrown?.error });
     }
     for (const { params } of effects) ended.delete(Object(params).id ?? Object(params).sendId);
     return { ...stop, state, taken, hasSent: effects.some(({ type }) => type === 'xstate.sendTo') };

@@ -33,8 +33,9 @@ export async function runRoute(
   const check = async (state: AnyMachineSnapshot): Promise<void> => {
     const broken = await awaitInvariants(checkInvariants(state, model), model);
     if (broken) throw broken;
-    await system.check(state);
-    await system.checkSent?.(sent.splice(0));
+    if ((await system.check(state)) === false) throw new Error('`check` returned false.');
+    if ((await system.checkSent?.(sent.splice(0))) === false)
+      throw new Error('`checkSent` returned false.');
   };
 
   try {

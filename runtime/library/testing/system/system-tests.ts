@@ -15,7 +15,7 @@ import { firstOfEach } from '../search/steps.ts';
 import { accepts, awaitedAfter, withStartEvents } from '../start-with.ts';
 import { transitionsOf } from '../uncovered.ts';
 import { Paths, plausibleFirst, takenOn } from './choose-paths.ts';
-import { Routes, internalRank, isTaken, refusal } from './routes.ts';
+import { Routes, internalRank, isTaken, missingSample, refusal } from './routes.ts';
 import type { Route, Stop, SystemModel } from './routes.ts';
 import { runRoute } from './run-route.ts';
 
@@ -60,7 +60,7 @@ export function systemTests(machine: AnyStateMachine, options: Options): ModelTe
   // A model may end in a state that waits for ever, so only a test of the machine itself calls that stuck.
   for (const failure of failures)
     if (failure.fault?.kind !== 'stuck' && paths.allows(failure))
-      reportFailure(failure, start.state, model);
+      reportFailure(failure, start.state, model, missingSample(model, failure));
 
   const named = Object.entries(journeys).map(
     ([name, list]) => [name, routes.named(name, list)] as const,

@@ -164,9 +164,24 @@ describe('the date in a test tree', () => {
     expect([Date.now, Date.now(), tree.snapshotOf('top/a').context.date]).toEqual([spy, 5, NOW]);
   });
 
-  it.each([new Date(NaN), '2030-01-01'])('cannot start at %j', async (now) => {
-    await expect(startTestTree(plain, { now })).rejects.toThrow(TypeError);
+  it('starts at a Temporal.Instant, and advances by a Temporal.Duration', async () => {
+    const now = Temporal.Instant.fromEpochMilliseconds(NOW - DAY - 1);
+    await using tree = await startTestTree(reading, { now });
+    await tree.advance(Temporal.Duration.from({ days: 1, milliseconds: 1 }));
+    await expect(tree.advance(Temporal.Duration.from({ months: 1 }))).rejects.toThrow(
+      /P1M.*milliseconds/,
+    );
+    tree.send('top/a', { type: 'read' });
+    await tree.settle();
+    expect(tree.snapshotOf('top/a').context.date).toBe(NOW);
   });
+
+  it.each([new Date(NaN), '2030-01-01', null, new Temporal.PlainDate(2030, 1, 1)])(
+    'cannot start at %j',
+    async (now) => {
+      await expect(startTestTree(plain, { now })).rejects.toThrow(TypeError);
+    },
+  );
 });
 
 describe('every way to read the present', () => {

@@ -280,15 +280,29 @@ describe('journeys', () => {
   });
 
   it.each([
-    [['pay', 'help'], /"mine".* charging .*step 2, help/],
-    [['done(charge)'], /"mine".* cart .*step 1, done\(charge\)/],
-    [['leave', 'pay'], /"mine".* gone .*step 2, pay/],
+    [
+      ['pay', 'help'],
+      /"mine".* charging .*step 2, help.*: 'done\(charge\)', 'error\(charge\)', 'after 30 s'\.$/,
+    ],
+    [['done(charge)'], /"mine".* cart .*step 1, done\(charge\).*: 'leave', 'pay', 'help'\.$/],
+    [['leave', 'pay'], /"mine".* gone .*step 2, pay.*: none\.$/],
     ['pay', /`journeys`/],
     [[null], /`journeys`/],
   ])('are refused with the steps %j', (mine, text) => {
     expect(() => modelTests(shop, { events, journeys: { mine }, sut: idle })).toThrow(
       refusalOf(text),
     );
+  });
+
+  it('are refused with the names of the steps that the guards allow', () => {
+    const machine = createMachine(
+      { after: { backoff: {} }, on: { stop: {}, never: { guard: () => false } } },
+      { delays: { backoff: () => 2000 } },
+    );
+    const options = { events: typed('stop', 'never'), sut: idle };
+    const generate = (mine) => () => modelTests(machine, { ...options, journeys: { mine } });
+    expect(generate(['after 2 s'])).toThrow(refusalOf(/: 'stop', 'after backoff'\.$/));
+    expect(generate(['stop', 'after backoff'])).not.toThrow();
   });
 
   it('are refused if another timer fires first', () => {
@@ -404,6 +418,43 @@ it('gives the model the present time', async () => {
   expect((await record(createMachine({ on: { go } }), { events: typed('go') })).uncovered).toEqual(
     [],
   );
+});
+
+describe.each(['check', 'checkSent'])('%s', (method) => {
+  const runWith = (result) =>
+    modelTests(shop, { events, sut: () => ({ ...idle(), [method]: () => result }) }).cases[0].run();
+
+  it('fails the case if it returns or resolves to false', async () => {
+    for (const result of [false, Promise.resolve(false)])
+      await expect(runWith(result)).rejects.toThrow(`\`${method}\` returned false`);
+    for (const result of [true, 0, null]) await expect(runWith(result)).resolves.toBeUndefined();
+  });
+});
+
+describe('a result of an actor that makes a step throw', () => {
+  const generate = (handler, field, options) => () => {
+    const actions = assign({ url: ({ event }) => event[field].file.url });
+    const machine = createMachine({
+      initial: 'idle',
+      states: {
+        idle: { on: { go: 'busy' } },
+        busy: { invoke: { src: 'put', [handler]: { actions } } },
+      },
+    }).provide({ actors: { put: fromPromise(async () => {}) } });
+    modelTests(machine, { events: typed('go'), sut: idle, ...options });
+  };
+
+  it.each([
+    ['onDone', 'output'],
+    ['onError', 'error'],
+  ])('names the options that give data to %s', (handler, field) => {
+    const hint = new RegExp(`put .*\`${field}s\`.*\`guess: true\``);
+    const journeys = { mine: ['go', `${handler.slice(2).toLowerCase()}(put)`] };
+    expect(generate(handler, field)).toThrow(hint);
+    expect(generate(handler, field, { events: [], journeys })).toThrow(hint);
+    expect(generate(handler, field, { [`${field}s`]: { put: [{}] } })).toThrow(/^Cannot read/);
+    expect(generate(handler, field, { guess: true })).not.toThrow();
+  });
 });
 
 describe('run', () => {
