@@ -72,7 +72,7 @@ describe('replaySteps', () => {
     expect(status).not.toBe('error');
     expect(aids).toEqual([
       { guess: { cents: expect.anything() }, isForced: false },
-      { guess: { card: { isValid: true } }, isForced: false },
+      { guess: { card: { isValid: 'isValid-1' } }, isForced: false },
     ]);
     expect(walk(order, START, PAY, done).aids[2].guess).toBeDefined();
 
@@ -198,6 +198,6 @@ describe('replaySteps after an edit', () => {
       replaySteps(new Map([['it', machine]]), { steps: [{ transition: '' }] }, [{ guess }]);
 
     expect(after({ town: 'Oslo' }).context).toEqual({ town: 'Oslo' });
-    expect(after({ city: 'Oslo' }).context).toEqual({ town: '1' });
+    expect(after({ city: 'Oslo' }).context).toEqual({ town: 'town-1' });
   });
 });
