@@ -73,7 +73,7 @@ export class Shape {
   /** The machine computes with it. */
   isCounted = false;
   isStored = false;
-  /** Of a root: how many facts have been learned about it, and how many shapes it has. */
+  /** For a root, the number of facts that have been learned about it. */
   version = 0;
   #size = 0;
   #item: Shape | undefined;

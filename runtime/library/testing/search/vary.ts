@@ -87,7 +87,7 @@ export function vary(
   }
 }
 
-/** A guard often stands in many states, far from the step that has its data, and most values mean nothing to it. */
+/** Many states may use the same guard, long after the step that has its data, and most values do not change its result. */
 function mayMatter(
   { probes }: GraphParts,
   finds: Finds,

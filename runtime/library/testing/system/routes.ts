@@ -1,5 +1,5 @@
 /**
- * Turns a list of events into the steps that a system can take. It computes each step anew, because a path through
+ * Turns a list of events into the steps that a system can take. It computes each step again, because a path through
  * the graph may join states that `serialize` has merged.
  */
 import { getPathsFromEvents } from '@xstate/graph';
