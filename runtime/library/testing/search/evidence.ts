@@ -88,7 +88,10 @@ export class Evidence {
 
     const sources = this.#probes.sourcesOf(visit, call);
     const others = this.#withoutDoubts(visit);
-    if (sources.some(isDoubtful) || others.some((one) => this.#differs(visit, one))) return 'data';
+    // A placeholder in place of a union's member gets the chance to be repaired.
+    const isSuspect = (one: Source) =>
+      isDoubtful(one) && !(isOwnError && one.choice.kind === 'text');
+    if (sources.some(isSuspect) || others.some((one) => this.#differs(visit, one))) return 'data';
     const plainer = others.find(
       (one) => faultKey(one) === faultKey(visit) && doubtsIn(one) < doubtsIn(visit),
     );
@@ -236,11 +239,13 @@ export class Evidence {
   /** Whether `other` takes the same transitions, and does not fail as `visit` does. */
   #differs(visit: Visit, other: Visit): boolean {
     const message = faultText(visit);
-    // A guard that threw has not chosen a transition yet.
-    const isAlike =
-      message.startsWith('Unable to evaluate guard') ||
-      visit.taken.every((id, at) => other.taken[at] === id);
-    return other.depth === visit.depth && isAlike && faultText(other) !== message;
+    if (other.depth !== visit.depth || faultText(other) === message) return false;
+    // A guard that threw has not chosen a transition yet, so it only has to be asked again.
+    const { guard } =
+      (message.startsWith('Unable to evaluate guard') && this.#probes.callsOf(visit).at(-1)) || {};
+    return guard === undefined
+      ? visit.taken.every((id, at) => other.taken[at] === id)
+      : this.#probes.callsOf(other).some((call) => call.guard === guard);
   }
 }
 

@@ -56,7 +56,11 @@ export function vary(
   const outcomes = new Set<string>();
 
   for (const { choice, other, changes, guess, outcome, isOdd, size } of trials) {
-    const isNeeded = finds.isNeeded(other);
+    // A guard that throws is news if the usual value does not get as far as that guard.
+    const thrower = other.fault && probes.callsOf(other).at(-1)?.guard;
+    const isNeeded =
+      finds.isNeeded(other) ||
+      (!!thrower && !probes.callsOf(visit).some(({ guard }) => guard === thrower));
     const kind = choice.kind ?? kindOf(choice.value);
     const isOtherKind = (choice.kind ?? choice.value) && (kind !== shape.kind || choice.isOdd);
     // A value that is missing or has another type mostly makes the machine do less, or fail.

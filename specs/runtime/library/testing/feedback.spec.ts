@@ -278,6 +278,23 @@ describe('a failure with invented data', () => {
       storing(({ context, system }) => system.get('log') ?? context.user.name, { user: null }),
       "reading 'name'",
     ],
+    [
+      'in a guard that is asked only for null',
+      going([
+        { guard: ({ event }) => event.a !== null, target: 'b' },
+        { guard: () => fail('Bug.') },
+      ]),
+      'Bug.',
+    ],
+    [
+      'after it has read two unions',
+      storing(
+        ({ event }) =>
+          [event.a, event.b].map((one) => (one === 'x' ? 'p' : one === 'y' ? 'q' : 'r')) &&
+          fail('Bug.'),
+      ),
+      'Bug.',
+    ],
     ['on the wrong event', storing(({ event }) => assertEvent(event, 'other')), 'Expected event'],
     [
       'on null that it has read before other values',

@@ -6,7 +6,9 @@ import { triggerFor } from '../../../../runtime/library/testing/behaviour/names.
 import { Player } from '../../../../runtime/library/testing/behaviour/player.ts';
 import { failureOf } from '../../../../runtime/library/testing/failure-text.ts';
 import { searchMachine } from '../../../../runtime/library/testing/search/search-machine.ts';
-import { Steps, pathTo } from '../../../../runtime/library/testing/search/steps.ts';
+import { Inventor } from '../../../../runtime/library/testing/search/invented.ts';
+import { StepStore } from '../../../../runtime/library/testing/search/step-store.ts';
+import { pathTo } from '../../../../runtime/library/testing/search/steps.ts';
 import { seeded } from '../../../support/seeded.ts';
 import { FROM_OUTSIDE } from '../grammar/events.ts';
 import { generate, textOf } from '../grammar/program.ts';
@@ -50,7 +52,7 @@ function walk(machine, random: () => number): Seen[] {
 /** Each tool takes the same steps. It yields what it has, and what it should have. */
 const TOOLS = {
   *search(machine, steps: readonly Seen[]) {
-    const search = new Steps(machine, {}, undefined as never, 0);
+    const search = new StepStore(machine, {}, new Inventor(0), 0);
     let visit;
     for (const { event, summary } of steps) {
       visit = search.take(visit, { event });
