@@ -120,6 +120,7 @@ export class Evidence {
     const isRefused = Object(visit.fault?.error).name !== 'Error' || lacksData(visit);
     const isParsed = (one: Source): boolean =>
       isText(one) &&
+      one.choice !== one.shape.usual &&
       (takesApart ? one.shape.isKey || one.shape.isSized : one.shape.isKey && isRefused);
     return !WRONG_TYPE.test(text) && !WRONG_CODE.test(text) && sources.some(isParsed)
       ? 'data'
