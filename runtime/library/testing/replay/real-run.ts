@@ -207,6 +207,14 @@ export class RealRun {
     const { effects, sentToSelf } = runStep(this.#machine, this.#model, visit, { isWatched });
     this.#isComputing = false;
 
+    // Each step has its own system, which does not refuse the id of an earlier child.
+    const ids = Object.values<AnyActor | undefined>(visit.state?.children ?? {}).flatMap((child) =>
+      child?.systemId && snapshotOf(child).status === 'active' ? child.systemId : [],
+    );
+    const twice = ids.find((id, at) => ids.indexOf(id) < at);
+    if (twice)
+      this.doubt ??= `${event.type} starts a second actor with the system id ${twice}, which XState refuses`;
+
     this.last = visit;
     visit.omitted = effects.flatMap((effect) => this.#omitted(effect));
     if (this.#options.isWanted?.(visit)) this.wanted = visit;

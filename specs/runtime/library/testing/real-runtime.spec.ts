@@ -1,7 +1,7 @@
 /** @module-tag slow */
 import { readFileSync } from 'node:fs';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { assign, createMachine, fromPromise, raise, sendTo, setup } from 'xstate';
+import { assign, createMachine, fromPromise, raise, sendTo, setup, spawnChild } from 'xstate';
 import { replaySteps } from '../../../../runtime/library/inspector/stepper/replay-steps.ts';
 import { modelTests, testMachine } from '../../../../runtime/library/testing/index.ts';
 import { testModels } from '../../../../runtime/library/testing/test-machine.ts';
@@ -182,6 +182,14 @@ describe('a failure', () => {
 
     expect(await failuresOf(machine)).toEqual([]);
     expect(warnings).toEqual([expect.stringContaining('its child child')]);
+  });
+
+  it('becomes a warning if its path starts two actors with one system id', async () => {
+    const twin = spawnChild(createMachine({}), { systemId: 'twin', id: ({ event }) => event.type });
+    const machine = chart({ entry: twin, on: { go: { target: 'bad', actions: twin }, end: 'ok' } });
+
+    expect(await failuresOf(machine, { always: notBad, guess: false })).toEqual([]);
+    expect(warnings).toEqual([expect.stringContaining('system id twin')]);
   });
 
   it('is replayed without effects', async () => {
