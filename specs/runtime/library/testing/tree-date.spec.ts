@@ -164,10 +164,10 @@ describe('the date in a test tree', () => {
     expect([Date.now, Date.now(), tree.snapshotOf('top/a').context.date]).toEqual([spy, 5, NOW]);
   });
 
-  it('starts at a Temporal.Instant, and advances by a Temporal.Duration', async () => {
-    const now = Temporal.Instant.fromEpochMilliseconds(NOW - DAY - 1);
+  it('advances only by milliseconds', async () => {
+    const now = NOW - DAY;
     await using tree = await startTestTree(reading, { now });
-    await tree.advance(Temporal.Duration.from({ days: 1, milliseconds: 1 }));
+    await tree.advance(DAY);
     await expect(tree.advance(Temporal.Duration.from({ months: 1 }))).rejects.toThrow(
       /P1M.*milliseconds/,
     );
